@@ -80,6 +80,10 @@ struct CallProgress: Sendable {
         case HTTPCallError.unreachable(let reason) where hasSent:
             return HTTPCallError.brokenOff(
                 "a request was sent, and the next one could not connect: \(reason)")
+        // A retry under the same key is the same call. Its code must not conclude that nothing was executed.
+        case HTTPCallError.unreachable(let reason) where hasKey && followsUnknownOutcome:
+            return HTTPCallError.brokenOff(
+                "an earlier request may have been executed, and this one could not connect: \(reason)")
         case let error as Unretryable where isBeyondFailure || needsConclusiveResponse:
             return Unretryable(error.description, isInDoubt: true)
         default: return error

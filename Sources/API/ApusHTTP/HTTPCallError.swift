@@ -3,6 +3,8 @@ import Apus
 /// The reason that a request received no complete response. A step retries these errors.
 public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Nothing of the call was sent, or the server has reported that it did not process the request.
+    ///
+    /// A request with an idempotency key never has this error after an attempt with an unknown outcome.
     case unreachable(String)
     /// The connection closed before the end of the response, or the server of a redirect is unreachable. The
     /// request may have been executed.

@@ -4,6 +4,7 @@ import ApusHTTP
 import ApusProtocol
 import ApusStubServer
 import ApusTesting
+import ApusWorkflowCore
 import Synchronization
 import Testing
 
@@ -113,6 +114,21 @@ struct UnknownOutcomeTests {
     func inconclusiveStatusIsRetried(rejection: Int) async throws {
         #expect(try await pay([Bank.lost, rejection, rejection, 201]).status == "completed")
         #expect(try await pay([429, rejection, 201]).status == "failed")
+    }
+
+    @Test("A retry after an unknown outcome is never reported as unreachable", arguments: [false, true])
+    func retryIsNotUnreachable(followsUnknownOutcome: Bool) async throws {
+        var closed: String = ""
+        _ = try await withServer {
+            try await $1.send()
+        } _: {
+            closed = $0.url
+        }
+        var attempt = StepAttempt(run: [1], path: HistoryPath([.name("pay")]), number: 2)
+        attempt.facts.followsUnknownOutcome = followsUnknownOutcome
+        let task = StepAttempt.run(attempt) { Task { [closed] in try await HTTP.post(closed + "/pay") } }
+        let error = await #expect(throws: HTTPCallError.self) { try await task.value }
+        #expect(error?.leavesOutcomeUnknown == followsUnknownOutcome)
     }
 
     @Test("Status 409 never fails a step after an unknown outcome")
