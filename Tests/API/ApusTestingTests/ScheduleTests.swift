@@ -40,7 +40,7 @@ private struct Clerk: DurableActor {
                 return turn.state.polls
             }
         }
-        let clear = AsyncAction<NoInput, NoOutput> { context in
+        let clear = AsyncAction<NoInput, NoOutput>(idempotent: true) { context in
             let polls = try await context.state.polls
             try await context.turn { $0.state.polls -= polls }
         }

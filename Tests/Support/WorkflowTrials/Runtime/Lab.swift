@@ -115,7 +115,7 @@ struct LabActor: DurableActor {
             }
         }
         /// Sums the counts of other actors.
-        let gather = AsyncAction<[String], Int> { context, keys in
+        let gather = AsyncAction<[String], Int>(idempotent: true) { context, keys in
             var sum = 0
             for key in keys {
                 if key == "bad" {
