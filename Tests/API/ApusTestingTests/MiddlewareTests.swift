@@ -20,16 +20,18 @@ private struct Booking: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         let scenario = workflow.key.parts[1]
-        let seat = try await workflow.reversible(
-            "book", input: NoInput(), retry: RetryPolicy(retries: 1, initial: .zero)
-        ) { (_, attempt: StepAttempt) -> Int in
+        let retry = RetryPolicy(retries: 1, initial: .zero)
+        let book: @Sendable (String, StepAttempt) async throws -> Int = { scenario, attempt in
             effects.add("book \(Tenant.current)")
             if scenario == "down" || scenario == "flaky" && attempt.number == 1 { throw Outage() }
             return 7
-        } rollback: { _, _ in
+        }
+        guard scenario == "flaky" else {
+            return try await workflow.step("book", input: scenario, retry: retry, book)
+        }
+        try await workflow.reversible("book", input: scenario, retry: retry, book) { _, _ in
             effects.add("cancel \(Tenant.current)")
         }
-        guard scenario == "flaky" else { return seat }
         try await workflow.forEach("mails", over: [1]) { branch, _ in
             try await branch.step("mail") { effects.add("mail \(Tenant.current)") }
         }

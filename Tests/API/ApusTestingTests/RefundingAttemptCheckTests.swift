@@ -7,6 +7,7 @@ import Testing
 private struct Booking: DurableActor {
     struct State: DurableState { var hasLoserPaid = false }
 
+    let options = ActorOptions(failedRollbacks: .retry)
     var isNested = false
 
     func run(_ workflow: inout Workflow<Self>) async throws {

@@ -115,7 +115,7 @@ struct CommandTableTests {
         case "Its scope is rolling back":
             [
                 Scenario(script: Self.attemptWithTwoRollbacks, shipping: .rejecting, refunding: .busy),
-                Scenario(script: Billing.deadline, charging: .busy, refunding: .busy),
+                Scenario(script: Billing.deadline, shipping: .busy, refunding: .busy),
             ]
         case "Its run is rolling back":
             [Scenario(script: Billing.saga, shipping: .rejecting, refunding: .busy)]
@@ -123,7 +123,7 @@ struct CommandTableTests {
             [
                 Scenario(script: Billing.saga, shipping: .rejecting, refunding: .rejecting),
                 Scenario(script: Billing.attempt, shipping: .rejecting, refunding: .rejecting),
-                Scenario(script: Billing.deadline, charging: .busy, refunding: .rejecting),
+                Scenario(script: Billing.deadline, shipping: .busy, refunding: .rejecting),
             ]
         case "Rolled back": [Scenario(script: Billing.saga, shipping: .rejecting)]
         default: []
