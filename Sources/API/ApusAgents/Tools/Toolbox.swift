@@ -224,12 +224,12 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             let reason = "the tool \"\(site.call.name)\" has changed, so a call in progress is abandoned"
             workflow.reportFinding?(DeployFinding(reason, .undecided(site.call.name)))
         }
-        try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
         if recorded["call"] != nil {
-            // A deploy check stops at the next operation, and does not reach the checkpoint.
+            // This precedes the skip, which would owe the rollbacks without naming the tool.
             try await ScopeEffects.abandonRollbacks(
                 in: workflow, because: "the tool \"\(site.call.name)\" was changed or removed")
         }
+        try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
         try await workflow.turn("tool-changed") { turn in
             _ = try site.store(&turn, .toolChanged)
             if let key = site.key { try turn.releaseGrants(of: key) }

@@ -158,13 +158,15 @@ struct Stop: DurableActor {
             let open: [Move] = [.create, .expect("running | \(before) | work")]
             let finish: [Move] = [move, .expect("running | \(after) | work ended")]
             let complete: [Move] = [.go, .expect("completed | \(after) | work ended")]
+            // The release has not stored an attempt's `rollback:`, so the run must replay before the stop.
+            let replay: [Move] = [.command("pause"), .command("resume"), .expect("running | \(before) | work")]
             let finishLater: [Move] = [
                 move, .expect("running | \(later) | work ended"), .go,
                 .expect("completed | \(later) | work ended"),
             ]
             return [
                 Scenario("stop", "\(name)-finished", fill: open + finish, check: complete),
-                Scenario("stop", "\(name)-open", fill: open, check: finishLater),
+                Scenario("stop", "\(name)-open", fill: open, check: replay + finishLater),
             ]
         }
     }
