@@ -127,7 +127,7 @@ struct ChildSagaTests {
     @Test("An actor that existed before the start is not rolled back")
     func unrelatedActorIsKept() throws {
         let shop = try SagaShop { workflow, _ in
-            try await workflow.start("first", \Sales.sale, "child")
+            try await workflow.start("first", \Sales.sale, "child", input: "lamp")
             try await workflow.payInChild()
             try await workflow.idle()
         }

@@ -92,6 +92,8 @@ private struct Child: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let query: Inquiry = try workflow.requiredInput
+        // Let the parent wait first, so that the result leaves together with the lines.
+        try await workflow.sleep("wait", for: .milliseconds(100))
         try await workflow.turn("send") { _ = $0.sendLines(for: query) }
     }
 }
