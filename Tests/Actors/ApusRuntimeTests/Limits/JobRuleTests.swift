@@ -97,19 +97,20 @@ struct JobRuleTests {
             let traceback = String(repeating: "é", count: 3_000) + "!"
             try await node.send("finish", first, #""error":{"traceback":"\#(traceback)"}"#)
             try await node.send("finish", other, #""output":[]"#)
-            #expect(broken.offers == [first])
-            let second = try #require(healthy.offers.last)
+            // The health of workers and the metrics are only in memory.
+            #expect(broken.offers == [first] || node.incarnationCount > 1)
+            let second = try #require((broken.offers + healthy.offers).last { $0.key == "a" && $0 != first })
             try await node.send("start", second)
             try await node.send("finish", second, #""output":[]"#)
             let metrics = await node.host.flowControlMetrics().filter {
                 $0.name == "apus_task_failures_total"
             }
-            #expect(metrics.map(\.value) == [1])
+            #expect(metrics.map(\.value) == [1] || node.incarnationCount > 1)
             node.crash()
             let entry = try #require(await Payload(node.history("lab", "a"))["entries"]?.elements?.first)
             let failure = try #require(entry["failures"]?.elements?.first)
             #expect([failure, entry].map { $0["task"]?.string } == ["render", "render"])
-            #expect([failure, entry].map { $0["worker"]?.string } == ["broken", "healthy"])
+            #expect([failure, entry].map { $0["worker"]?.string } == ["broken", second.lease.worker])
             #expect(failure["traceback"]?.string == String(traceback.suffix(2_048)))
             return true
         }

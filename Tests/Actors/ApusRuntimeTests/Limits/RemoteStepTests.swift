@@ -72,7 +72,8 @@ struct RemoteStepTests {
                 if disruption == "restart" { try await node.restart(after: .hours(1)) }
                 // A new epoch wakes the run once, to compare its code with the job.
                 try await node.advance(seconds: 2)
-                try await node.advanceOnOneHost(seconds: 18)
+                try await node.advanceOnOneHost(seconds: 16)
+                try await node.advance(seconds: 2)
                 #expect(try await node.send("beat", job).text == "{}")
                 let description = try await node.describe("lab", "a")
                 #expect(
@@ -341,11 +342,18 @@ struct RemoteStepTests {
         try await withSteps(timeout: .seconds(10)) { node in
             try await node.create()
             let (worker, job, _) = try await node.take(as: "w")
-            for members in [#""progress":true"#, ""] {
-                try await node.advance(seconds: 6)
-                #expect(try await node.send("beat", job, members).text == "{}")
-            }
             try await node.advance(seconds: 6)
+            #expect(try await node.send("beat", job, #""progress":true"#).text == "{}")
+            let incarnation: Int = node.incarnationCount
+            var acceptedCount: Int = 0
+            while acceptedCount < 4 {
+                try await node.advance(seconds: 6)
+                guard try await node.send("beat", job).text == "{}" else { break }
+                acceptedCount += 1
+            }
+            // A new host restarts the timeout.
+            let expected: ClosedRange<Int> = node.incarnationCount == incarnation ? 1...1 : 1...3
+            #expect(expected.contains(acceptedCount))
             #expect(try await node.hasCancelled(job, of: worker, as: "timedOut"))
             #expect(!worker.hasEnded)
             #expect(try await node.describe("lab", "a").failure.contains("timed out"))
@@ -374,7 +382,9 @@ struct RemoteStepTests {
             let incarnation: Int = node.incarnationCount
             let (worker, first, start) = try await node.take(as: "w")
             let span = try #require(spans.first)
-            try await node.advanceOnOneHost(seconds: 20)
+            // After a crash, the run wakes once more before it hibernates.
+            try await node.advanceOnOneHost(seconds: 18)
+            try await node.advance(seconds: 2)
             let isAwake = try await node.describe("lab", "a").isAwake
             #expect(!isAwake && endedSpans.isEmpty)
             try await node.send("finish", first, #""error":{"type":"ValueError"}"#)
@@ -527,7 +537,12 @@ struct RemoteStepTests {
             var models = ["a": Model(), "b": Model()]
             var workers = [TestWorker]()
             for key in models.keys.sorted() { try await node.create(key) }
+            var incarnation: Int = node.incarnationCount
             for number in UInt64(1)...70 {
+                // A new host restarts the period of every lease.
+                if exchange(&incarnation, with: node.incarnationCount) != node.incarnationCount {
+                    for key in models.keys { models[key]?.holder?.silentSeconds = 0 }
+                }
                 let offers =
                     workers.flatMap(\.offers).suffix(4)
                     + models.keys.sorted().compactMap { models[$0]?.holder?.job }
@@ -558,7 +573,7 @@ struct RemoteStepTests {
         _ node: HarnessNode<Lab>, _ models: [String: Model], abandonedBy workers: [TestWorker]
     ) async throws {
         for worker in workers { worker.close() }
-        try await node.advance(seconds: 30)
+        try await node.advanceOnOneHost(seconds: 30)
         let offers = try await TestWorker("last", slots: 2, at: node).offers
         #expect(offers.map(\.key).sorted() == models.keys.sorted())
         for job in offers {
@@ -577,13 +592,19 @@ struct RemoteStepTests {
         switch choice {
         case 11, 12:
             if choice == 11 { node.crash() } else { try await node.restart() }
-            for key in models.keys { models[key]?.holder?.silentSeconds = 0 }
         case 13, 14:
             let seconds = choice == 13 ? 12 : 21
+            let incarnation: Int = node.incarnationCount
             try await node.advance(seconds: seconds)
-            for key in models.keys {
+            for key in models.keys.sorted() {
                 models[key]?.holder?.silentSeconds += seconds
-                if models[key]?.holder?.silentSeconds ?? 0 >= 30 { models[key]?.holder = nil }
+                guard let holder = models[key]?.holder, holder.silentSeconds >= 30 else { continue }
+                // An injected crash can precede the record of the expiry.
+                if node.incarnationCount != incarnation, try await node.send("beat", holder.job).text == "{}"
+                {
+                    continue
+                }
+                models[key]?.holder = nil
             }
         case 15:
             for command in [Steering.Command.pause(reason: ""), .resume] {
