@@ -159,7 +159,7 @@ struct Stop: DurableActor {
             let finish: [Move] = [move, .expect("running | \(after) | work ended")]
             let complete: [Move] = [.go, .expect("completed | \(after) | work ended")]
             // The release has not stored an attempt's `rollback:`, so the run must replay before the stop.
-            let replay: [Move] = [.command("pause"), .command("resume"), .expect("running | \(before) | work")]
+            let replay: [Move] = [.command("pause"), .command("resume")] + open.suffix(1)
             let finishLater: [Move] = [
                 move, .expect("running | \(later) | work ended"), .go,
                 .expect("completed | \(later) | work ended"),
