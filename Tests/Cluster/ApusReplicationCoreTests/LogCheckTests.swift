@@ -197,17 +197,19 @@ import Testing
         owner.effects = []
         owner.handle(.append([record(epoch: 2)]))
         late.handle(.configured(reduced))
+        var lateEffects: [ReplicaEffect] = []
         for _ in 0..<3 {
             for case .send(let message, Owner.instance(3).node) in exchange(&owner.effects, with: []) {
                 late.handle(.received(message, from: Owner.instance(1)))
             }
+            lateEffects += late.effects
             for case .send(let message, _) in exchange(&late.effects, with: []) {
                 owner.handle(.received(message, from: Owner.instance(3)))
             }
         }
         let current: LogTail = owner.replica.log
         #expect(late.replica.log.end == (timesOut ? log.end : current.end))
-        late.handle(.snapshotReady(current.end, epochs: current.epochs, epoch: reduced.epoch))
-        #expect(late.effects.contains(.installSnapshot(current.end, .setAside)) == timesOut)
+        let saving: ReplicaEffect = .saveTail(after: LogPosition(rawValue: 1), through: log.end.position)
+        #expect(lateEffects.contains(saving) == timesOut)
     }
 }

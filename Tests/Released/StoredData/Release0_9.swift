@@ -363,7 +363,11 @@ enum Release0_9 {
         /// In the archive, the notebook `marks` has the note `held` in a held copy, and `timeline NAME` in a directory that has written backups.
         static func checkDeployment(_ client: Client<Kinds>) async throws {
             let marks = try await column("marks", "SELECT text FROM notes"), status = try await ask("GET", "/status")
-            for mark in marks where mark.hasPrefix("timeline ") { same("timeline \(status["timeline"]?.string ?? "")", mark, "the name for backups") }
+            // A recovered cluster is a new deployment, so it writes its backups under a new name.
+            let isRecovered: Bool = ProcessInfo.processInfo.environment["BASELINE_RECOVERED"] != nil
+            for mark in marks where mark.hasPrefix("timeline ") {
+                same("timeline \(status["timeline"]?.string ?? "")" == mark, !isRecovered, "whether the name for backups is kept")
+            }
             same(status["hold"] != nil, marks.contains("held"), "the hold")
             guard marks.contains("held") else { return }
             try await Task.sleep(for: .seconds(2))

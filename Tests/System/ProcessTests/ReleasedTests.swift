@@ -24,6 +24,7 @@ extension ProcessTests {
             try await Self.concurrently(release.directories + members) { name in
                 try await release.withArchive { fixture in
                     let data = "\(fixture.directory)/\(name)"
+                    var environment: [String: String] = [:]
                     if !members.contains(name) {
                         try await fixture.startNode(data: data)
                     } else if release.formatVersion >= FormatVersion.oldestWritable.rawValue {
@@ -32,8 +33,9 @@ extension ProcessTests {
                         try await Self.run(
                             "apus", ["cluster", "recover", data, "--data", fixture.dataDirectory])
                         try await Self.bootstrapCluster(in: fixture)
+                        environment["BASELINE_RECOVERED"] = "1"
                     }
-                    try await Self.check(release, in: fixture)
+                    try await Self.check(release, in: fixture, environment: environment)
                 }
             }
         }
@@ -142,9 +144,12 @@ extension ProcessTests {
         }
 
         /// Expects the program to find everything that it stored on the running node, and stops that node.
-        private static func check(_ release: ReleasedFixture, in fixture: ProcessFixture) async throws {
+        private static func check(
+            _ release: ReleasedFixture, in fixture: ProcessFixture, environment: [String: String] = [:]
+        ) async throws {
+            let environment: [String: String] = release.environment.merging(environment) { $1 }
             let arguments = ["check", try await url(of: fixture)]
-            let output = try await run(ReleasedFixture.program, arguments, environment: release.environment)
+            let output = try await run(ReleasedFixture.program, arguments, environment: environment)
             #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
             #expect(try await fixture.stopNode() == .exited(0))
         }
