@@ -207,9 +207,8 @@ struct RecoveryTests {
             let effects = try await inAllModes(expecting: [
                 "failed", isFixed ? refused : "done", "failed", refused,
             ]) { workflow, log in
-                try await workflow.reversible("reserve", input: NoInput()) { _, _ in
-                    log.record("reserve")
-                } rollback: { _, _ in
+                try await workflow.turn("reserve") { _ in
+                } rollback: { _ in
                     log.record("undo")
                     guard !isFixed else { return }
                     do { try log.requireFixed() } catch { throw Unretryable("not fixed") }
