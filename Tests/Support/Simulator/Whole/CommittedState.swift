@@ -64,7 +64,7 @@ struct CommittedState {
         partitions[index].hash = record.mark.hash
         guard let turn = DecodedTurn(record) else { return }
         recordCount += 1
-        for operation in turn.operations {
+        for operation in Self.orderingEntries(in: turn.operations) {
             check(operation, in: turn, at: index, now)
         }
         partitions[index].rows.apply(turn)
@@ -78,6 +78,20 @@ struct CommittedState {
             guard replies[id] == nil else { continue }
             replies[id] = (partition, record.mark.position, record.mark.hash)
         }
+    }
+
+    /// Sorts a record's history entries by sequence number. A record is atomic, so it may list them in any
+    /// order. The other operations keep their places.
+    private static func orderingEntries(in operations: [TurnOperation]) -> [TurnOperation] {
+        var entries: [(place: Int, sequence: UInt64)] = []
+        for case (let place, .put(.history, let id, _)) in operations.enumerated() {
+            entries.append((place, (try? TurnOperation.itemNumber(id)) ?? 0))
+        }
+        var ordered: [TurnOperation] = operations
+        for (target, source) in zip(entries, entries.sorted { $0.sequence < $1.sequence }) {
+            ordered[target.place] = operations[source.place]
+        }
+        return ordered
     }
 
     private mutating func check(
