@@ -80,7 +80,7 @@ final class RawSocket: Sendable {
                 while let frame = try decoder.next(&input) { kinds.append(frame.kind) }
             }
         }
-        write(Frame(.accept, [1, 0, 0, 0]).encoded(on: .control))
+        write(Frame(.accept, [2, 0, 0, 0]).encoded(on: .control))
     }
 }
 
