@@ -9,7 +9,7 @@ import Testing
 @testable import ApusProtocol
 
 /// Counts every request, and reports success.
-private final class AcceptingNode: ActorService, ClusterAdministration {
+private final class AcceptingNode: ActorService, ActorSearching, ClusterAdministration {
     let requestCount: Atomic<Int> = Atomic(0)
     let kinds: [String] = ["box"]
     private let fake: FakeActorService = FakeActorService()
@@ -26,6 +26,10 @@ private final class AcceptingNode: ActorService, ClusterAdministration {
         requestCount.add(1, ordering: .relaxed)
         return Payload("{}")
     }
+
+    var attributeSchemas: [String: AttributeSchema] { [:] }
+
+    func search(_ search: ActorSearch) -> SearchResult { fake.search(search) }
 
     func list(kind: String?, after: ActorAddress?, limit: Int) -> Payload {
         requestCount.add(1, ordering: .relaxed)

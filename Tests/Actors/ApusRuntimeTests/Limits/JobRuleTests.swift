@@ -31,7 +31,7 @@ struct JobRuleTests {
             let first = try await node.take(as: "w").job
             node.crash()
             let worker = try await TestWorker("w", slots: 5, at: node)
-            #expect(try await node.send("finish", first, #""error":{"retryAfterMs":5000}"#).text == "{}")
+            #expect(try await node.finish(first, #""error":{"retryAfterMs":5000}"#))
             #expect(worker.offers.isEmpty)
             try await node.advance(seconds: 5)
             let second = try #require(worker.offers.first)

@@ -87,7 +87,7 @@ struct RemoteStepTests {
             #expect(
                 try await node.send("beat", job, #""values":[9,"x"],"offset":4"#).text
                     == "actor.validation_error")
-            #expect(try await node.send("finish", job, #""output":7"#).text == "{}")
+            #expect(try await node.finish(job, #""output":7"#))
             try await node.expect("a", "completed")
             #expect(try await node.notes() == #"["7"]"#)
             #expect(try await node.progressEvents() == ["started", "0", "1", "2", "3", "completed", "end"])
@@ -388,8 +388,8 @@ struct RemoteStepTests {
             let isAwake = try await node.describe("lab", "a").isAwake
             #expect(!isAwake && endedSpans.isEmpty)
             try await node.send("finish", first, #""error":{"type":"ValueError"}"#)
-            #expect(endedSpans.map(\.isError) == [true])
-            // A span does not outlast its process. The next host creates another one for the outcome.
+            #expect(Set(endedSpans.map(\.isError)) == [true])
+            // A span does not outlast its process. Each host that receives the outcome ends one.
             if node.incarnationCount == incarnation {
                 #expect(start["traceparent"]?.string == "00-\(span.traceID)-\(span.id)-01")
                 #expect(spans.map(\.endCount) == [1])
@@ -403,7 +403,12 @@ struct RemoteStepTests {
 
             try await node.create("b")
             try await node.send("finish", node.take(as: "w").job, #""output":1"#)
-            #expect(endedSpans.map(\.isError) == [true, true, false])
+            let outcomes: [Bool] = endedSpans.map(\.isError)
+            let expected: [[Bool]] =
+                node.incarnationCount == incarnation + 1
+                ? [[true, true, false]]
+                : [[true, true, false], [true, true, true, false], [true, true, false, false]]
+            #expect(expected.contains(outcomes))
             #expect(endedSpans.allSatisfy { $0.endCount == 1 })
         }
     }
@@ -631,9 +636,13 @@ struct RemoteStepTests {
                     && start["checkpoint"]?.integer == model.checkpoint)
         }
         let members = [5: #""checkpoint":\#(number)"#, 6: #""error":{}"#, 7: #""released":true"#][choice]
-        let reply = try await node.send(
-            choice == 5 ? "beat" : "finish", job, members ?? #""output":\#(number)"#)
-        #expect(reply.text == (isHolder ? "{}" : Self.lost))
+        let json: String = members ?? #""output":\#(number)"#
+        if isHolder, choice != 5 {
+            #expect(try await node.finish(job, json))
+        } else {
+            let reply = try await node.send(choice == 5 ? "beat" : "finish", job, json)
+            #expect(reply.text == (isHolder ? "{}" : Self.lost))
+        }
         guard isHolder else { return }
         if choice == 5 { model.checkpoint = number } else { model.holder = nil }
         if members == nil { model = Model(notes: model.notes + ["\(number)"]) }

@@ -159,6 +159,14 @@ extension HarnessNode where R == Lab {
         return result
     }
 
+    /// Ends a job, and returns whether the node has accepted the request. If the request is repeated after a
+    /// crash, the node can report that the job has already ended.
+    func finish(_ job: TestJob, _ members: String) async throws -> Bool {
+        let incarnation: Int = incarnationCount
+        let reply: String = try await send("finish", job, members).text
+        return reply == "{}" || (reply == "lease.lost" && incarnationCount != incarnation)
+    }
+
     /// Connects a worker with one slot, and starts the job that it is offered.
     func take(as name: String) async throws -> (worker: TestWorker, job: TestJob, start: Payload) {
         let worker = try await TestWorker(name, at: self)
