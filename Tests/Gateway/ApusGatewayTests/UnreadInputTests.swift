@@ -29,7 +29,10 @@ private final class AcceptingNode: ActorService, ActorSearching, ClusterAdminist
 
     var attributeSchemas: [String: AttributeSchema] { [:] }
 
-    func search(_ search: ActorSearch) -> SearchResult { fake.search(search) }
+    func search(_ search: ActorSearch) -> SearchResult {
+        requestCount.add(1, ordering: .relaxed)
+        return fake.search(search)
+    }
 
     func list(kind: String?, after: ActorAddress?, limit: Int) -> Payload {
         requestCount.add(1, ordering: .relaxed)
