@@ -177,8 +177,9 @@ struct IncompatibleValueTests {
             }
         }.run(.live) { node in
             try await node.create("order", "a")
-            try await node.waitFor("the rollback") {
-                try await node.history("order", "a").contains("retryAt")
+            // The rollback is already due, and has a `retryAt`, while its step runs.
+            try await node.waitFor("the rollback's first attempt") {
+                try await node.history("order", "a").contains(#""status":"retrying""#)
             }
             try node.deploy(
                 Later.Program { workflow in
