@@ -178,24 +178,32 @@ struct InterruptedStepTests {
         }
     }
 
-    @Test("W50: a step whose result cannot be stored is compensated with that result")
+    @Test(
+        "W50: a step whose result cannot be stored is compensated, with that result unless the node restarts")
     func unstorableResultIsCompensated() async throws {
-        let effects = try await inAllModes(expecting: ["failed", "measure", "undo inf", "measure"]) {
-            workflow, log in
-            try await workflow.reversible("measure", input: NoInput()) { _, _ -> Double in
+        let script: LabActor.Script = { workflow, log in
+            _ = try await workflow.reversible("measure", input: NoInput()) { _, _ -> Double in
                 log.record("measure")
                 return .infinity
             } rollback: { _, step in
-                log.record("undo \(step.result ?? 0)")
+                log.record("undo")
+                if let result = step.result { log.record("result \(result)") }
             }
-        } _: { node -> [String] in
+        }
+        let names: [String] = try await runLive(script) { node in
+            try await node.create()
+            return [try await node.settledStatus()] + node.effects.distinctNames
+        }
+        #expect(names == ["failed", "measure", "undo", "result inf"])
+        try await inAllModes(expecting: ["failed", "measure", "undo", "measure"], script) {
+            node -> [String] in
             try await node.create()
             let status = try await node.settledStatus()
             #expect(
                 Set(node.effects.entries.filter { $0.name == "measure" }.map(\.idempotencyKey)).count == 1)
-            return [status] + node.effects.distinctNames + (try await unknownSteps(node))
+            let names: [String] = node.effects.distinctNames.filter { $0 != "result inf" }
+            return [status] + names + (try await unknownSteps(node))
         }
-        #expect(effects.count == 2)
     }
 
     @Test("W18: a commit turn that exceeds the state limit stalls, and new code commits the stored result")

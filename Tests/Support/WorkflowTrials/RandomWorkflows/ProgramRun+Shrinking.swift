@@ -30,6 +30,15 @@ extension ProgramRun {
         for key in commands.keys.sorted() { add { $0.commands[key] = nil } }
         for program in Self.shrinkCandidates(program) { add { $0.program = program } }
         for index in crashPoints.indices where crashPoints[index] > 0 { add { $0.crashPoints[index] -= 1 } }
+        // A smaller program writes fewer records, so it may fail only with earlier crashes.
+        for program in Self.shrinkCandidates(program) {
+            for shift in 1...4 {
+                add { run in
+                    run.program = program
+                    run.crashPoints = crashPoints.map { max(0, $0 - shift) }
+                }
+            }
+        }
         return runs
     }
 
