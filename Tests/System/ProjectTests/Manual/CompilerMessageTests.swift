@@ -103,6 +103,9 @@ struct CompilerMessageTests {
             #"try await workflow.loop("a", state: 0) { loop, _ in loop.stp(); return .done(1) }"#,
             "no member 'stp'", isClear: true),
         .inRun(#"var sum = 0; try await workflow.loop("a") { _ in sum += 1 }"#, "captured var"),
+        .inRun(
+            #"try await workflow.loop("a") { _ in try await workflow.step("b") {} }"#,
+            "mutable capture of 'inout' parameter"),
         .inRun("print(workflow.state.count)", "can change in a replay", isClear: true),
         .inRun("print(workflow.now.timeIntervalSince1970)", "type 'Timestamp'"),
         .inRun(
@@ -121,7 +124,7 @@ struct CompilerMessageTests {
             #"async let one = workflow.step("a") { 1 }; print(try await one)"#,
             "noncopyable type that compiler can't verify"),
         .inRun(
-            #"try await workflow.loop("a") { _ in try await workflow.step("b") {} }"#,
+            #"_ = try await workflow.attempt("a") { _ in try await workflow.step("b") {} }"#,
             "overlapping accesses"),
         .inRun(
             #"try await workflow.loop("a") { loop in if loop.key.parts.isEmpty { return .done } }"#,

@@ -17,7 +17,7 @@ struct ErrorPageTests {
     private static func declarations() throws -> [String: (constant: String, cause: String)] {
         let file = Repository.root.appending(
             path: "Sources/Gateway/ApusProtocol/ErrorCatalogue.swift")
-        let pattern = /((?: *\/\/\/.*\n)+) *public static let (\w+) = Self\(\s*"([\w.]+)"/
+        let pattern = /((?: *\/\/\/.*\n)+) *public static let (\w+)(?:: Self)? = Self\(\s*"([\w.]+)"/
         let matches = try String(contentsOf: file, encoding: .utf8).matches(of: pattern)
         return Dictionary(
             uniqueKeysWithValues: matches.map { match in
