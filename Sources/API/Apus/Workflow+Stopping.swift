@@ -183,7 +183,7 @@ private struct StoredFailure: Codable {
         attempts = failure.attempts
         timedOut = failure.timedOut
         history = failure.history
-        isOutcomeUnknown = failure.isOutcomeUnknown ? true : nil
+        isOutcomeUnknown = failure.isOutcomeUnknown
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }
