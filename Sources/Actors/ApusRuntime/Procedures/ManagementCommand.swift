@@ -127,8 +127,9 @@ struct ManagementCommand {
         case .recover:
             try requireRunnableCode()
             let actions = RepeatedActions(kinds: actor.shard.kinds)
+            let doubts = DoubtCommands(commands: commands, retryLater: retryInLaterRound)
             return try RecoveryCommands(commands: commands).recover(
-                checking: actions, resume: resume, retryLater: retryInLaterRound)
+                checking: actions, resume: resume, repeatDoubts: doubts.attemptAgain)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)

@@ -131,12 +131,7 @@ struct MessageCommands {
             return .unchanged(
                 detail: number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty")
         }
-        guard try !actor.rejectsMessages else {
-            let remedy = actor.hasRunFailed ? "recover or restart" : "restart"
-            throw ActorError(
-                .runEnded,
-                "the run is \(actor.run.record.workflowStatus.name); \(remedy) it before you redeliver")
-        }
+        try requireRunForRedelivery()
         let capacity: Int = rules.capacity - queues.unexpiredCount(in: target, actor)
         let plan: RunPlan = run.plan(
             .redeliver(
@@ -163,6 +158,14 @@ struct MessageCommands {
         actor.record(RunChange(operations: operations) + recordCommand(detail))
         actor.messagesArrived()
         return .recorded
+    }
+
+    private func requireRunForRedelivery() throws {
+        guard try actor.rejectsMessages else { return }
+        let remedy: String = actor.hasRunFailed ? "recover or restart" : "restart"
+        throw ActorError(
+            .runEnded, "the run is \(actor.run.record.workflowStatus.name); \(remedy) it before you redeliver"
+        )
     }
 
     private func firstFailedRequest(in queue: String) throws -> UInt64? {

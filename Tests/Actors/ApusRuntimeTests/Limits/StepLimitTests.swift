@@ -127,7 +127,8 @@ import Testing
     @Test("A step that is compensated on failure waits for its limit")
     func aStepThatIsCompensatedOnFailureWaitsForItsLimit() async throws {
         try await runLive { workflow, log in
-            _ = try await workflow.reversible("call", input: NoInput(), limit: .concurrency("api", 1)) { _, _ in
+            _ = try await workflow.reversible("call", input: NoInput(), limit: .concurrency("api", 1)) {
+                _, _ in
                 log.record("called")
                 return 7
             } rollback: { _, _ in

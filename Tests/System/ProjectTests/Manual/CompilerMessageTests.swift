@@ -76,7 +76,8 @@ struct CompilerMessageTests {
             #"try await workflow.step("a", on: RemoteTask<Int, Int>("t"), input: 1, rollback: { _ in })"#,
             "only `reversible`", isClear: true),
         .inRun(
-            #"try await workflow.reversible("a", input: 1) { _, _ in } commit: { _ in } rollback: { _, _ in }"#,
+            #"try await workflow.reversible("a", input: 1) { _, _ in } commit: { _ in }"#
+                + " rollback: { _, _ in }",
             "'rollbackCommit'", isClear: true),
         .inRun("workflow.state.count += 1", "'state' is a get-only property"),
         .inRun(

@@ -114,7 +114,7 @@ struct RejectedNodeTests {
 
             struct Outer: DurableActor {
                 func run(_ workflow: inout Workflow<Self>) async throws {
-                    try await workflow.loop("outer inside of the loop") { loop in // refused
+                    _ = try await workflow.attempt("outer inside of the scope") { scope in // refused
                         try await workflow.sleep("s", for: .seconds(1))
                     }
                 }

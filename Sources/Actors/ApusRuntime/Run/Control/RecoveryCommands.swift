@@ -28,17 +28,16 @@ struct RecoveryCommands {
     /// - Parameters:
     ///   - actions: Finds the calls that the command may repeat only with `--repeat`.
     ///   - resume: Records a change, ends any quarantine, and replays the run.
-    ///   - retryLater: Repeats the command after the replay has advanced.
+    ///   - repeatDoubts: Performs a plan that repeats operations in doubt.
     func recover(
-        checking actions: RepeatedActions, resume: (RunChange) -> Void, retryLater: @escaping () -> Void
+        checking actions: RepeatedActions, resume: (RunChange) -> Void,
+        repeatDoubts: (RunPlan) throws -> RunCommandResult
     ) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
         let stored: StoredRun = try run.plans.storedRun()
         var plan: RunPlan = stored.plan(
             .recover(by: request.steering.by, repeating: request.steering.repeats))
-        if !plan.repeatedDoubts.isEmpty {
-            return try DoubtCommands(commands: commands, retryLater: retryLater).attemptAgain(plan)
-        }
+        if !plan.repeatedDoubts.isEmpty { return try repeatDoubts(plan) }
         // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
         if acceptsInputs, plan.awaited.isEmpty { return endStallByInput(resume: resume) }
         if status.hasEnded, shared.core.record.forbidsRepetition(by: request.steering) {

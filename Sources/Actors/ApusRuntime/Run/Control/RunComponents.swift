@@ -23,6 +23,7 @@ struct RunComponents {
     var compensations: CompensationTable { CompensationTable(host, shared) }
     var ledger: RollbackLedger { RollbackLedger(host, shared) }
     var deferrals: RollbackDeferrals { RollbackDeferrals(host, shared) }
+    var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
     var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
     var cancellations: ChildCancellations { ChildCancellations(host, shared) }

@@ -241,7 +241,7 @@ struct RunExecution: ExecutionControl {
             return
         }
         do {
-            try run.recorder.scopeEnds.codeContinues(in: .root)
+            try codeContinues(in: .root)
         } catch {
             // The run has stalled, because a dead letter has no room.
             return
@@ -390,6 +390,10 @@ struct RunExecution: ExecutionControl {
             host.logger.warning("the run of \(host.address) failed: \(failure.summary)")
         }
         host.touch()
+    }
+
+    func codeContinues(in scope: WorkflowCore.Node) throws(RunClosed) {
+        try run.scopeEnds.codeContinues(in: scope)
     }
 
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {

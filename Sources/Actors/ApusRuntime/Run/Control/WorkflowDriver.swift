@@ -230,7 +230,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func markRepeatable(_ name: String, in scope: Node) async throws {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
-            run.recorder.scopeEnds.markRepeatable(name, in: scope)
+            run.scopeEnds.markRepeatable(name, in: scope)
         }
     }
 
@@ -302,7 +302,7 @@ final class WorkflowDriver: RunDriver {
         }
         if !end.holding.isEmpty {
             try await run.scheduler.performImmediately { [self] in
-                try run.recorder.scopeEnds.releaseAfterRollbacks(end.holding, of: end.node)
+                try run.scopeEnds.releaseAfterRollbacks(end.holding, of: end.node)
             }
         }
         return end.results

@@ -79,6 +79,7 @@ struct ForkRunner {
     private var plans: RunPlans { RunPlans(host, shared) }
     private var ends: BranchEnds { BranchEnds(steps: steps) }
     private var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
+    private var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
 
     var tasks: [Task<Void, Never>] { Array(state.branches.values) }
     var taskCount: Int { state.branches.count }
@@ -172,7 +173,7 @@ struct ForkRunner {
             return
         }
         fork.scopes[index] = scope
-        recorder.scopeEnds.enter(scope, as: form(of: branch, in: fork.request))
+        scopeEnds.enter(scope, as: form(of: branch, in: fork.request))
         if index == 0, fork.request.isStoppable { stopGate.add(stopBranch: scope, of: node) }
         recorder.publishPosition(at: scope)
         if state.unlaunched.isEmpty {

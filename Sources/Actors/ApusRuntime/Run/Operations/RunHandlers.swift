@@ -15,6 +15,7 @@ struct RunHandlers {
     let rollbacks: RollbackRunner
 
     private var host: any RunHost { recorder.host }
+    private var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
 
     /// Makes a handler's operations final, or compensates them and then releases its messages.
     /// - Returns: Whether the handler has succeeded.
@@ -42,7 +43,7 @@ struct RunHandlers {
         if isStopped { throw RunClosed() }
         let iteration = try iteration(of: scope)
         guard let failure else {
-            try recorder.scopeEnds.succeed(scope)
+            try scopeEnds.succeed(scope)
             let replies = taken.failUnanswered(in: iteration)
             host.addToCommit(compensations.removeAll(under: scope))
             host.addToCommit([recorder.addEntry(.attempt(nil), at: scope)])
@@ -53,7 +54,7 @@ struct RunHandlers {
         var record = host.turns.failureRecord(of: failure)
         record.value = nil
         try recorder.requireOpen(scope)
-        host.addToCommit(recorder.scopeEnds.hold(scope))
+        host.addToCommit(scopeEnds.hold(scope))
         host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
         DeferredRetries(steps: rollbacks.steps).reopen(shared.core.history.deferredRollbacks(under: scope))
         let path = recorder.path(of: iteration)
@@ -75,7 +76,7 @@ struct RunHandlers {
             shared.core.history.has(.holdsMessages, at: scope)
             || !MessageHandlers(in: shared.core.history).unsettledMessages(in: iteration).isEmpty
         let endings: [ScopeEnds.Ending] = isHolding ? [ScopeEnds.Ending(scope: iteration, error: error)] : []
-        recorder.scopeEnds.record(try recorder.scopeEnds.release(endings), then: call.succeed)
+        scopeEnds.record(try scopeEnds.release(endings), then: call.succeed)
     }
 
     /// Returns the iteration that took a handler's messages. Throws unless it may record new work.

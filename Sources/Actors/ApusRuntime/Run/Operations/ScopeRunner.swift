@@ -14,6 +14,8 @@ struct ScopeRunner {
     let sleeps: RunSleeps
 
     private var host: any RunHost { recorder.host }
+    private var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
+    private var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
 
     // MARK: Loops
 
@@ -23,7 +25,7 @@ struct ScopeRunner {
         _ name: String, in scope: Node, state: [UInt8], rules: LoopRules
     ) throws -> LoopEntryPoint {
         let (loop, recorded) = try recorder.visit(name, kind: .loop, in: scope)
-        recorder.loops.enter(loop, rollback: rules.rollback)
+        loops.enter(loop, rollback: rules.rollback)
         guard case .loop(var iteration, _, let result) = recorded else {
             let first = shared.core.enter(iteration: 0, of: loop)
             return entryPoint(of: 0, at: first, in: loop, state: state)
@@ -135,8 +137,8 @@ struct ScopeRunner {
             return .replayed
         }
         guard !shared.core.history.isReplayOnly(scope) else { throw RunClosed() }
-        try recorder.scopeEnds.succeed(scope)
-        if rules.rollback == false { recorder.loops.makeFinal(iteration: scope) }
+        try scopeEnds.succeed(scope)
+        if rules.rollback == false { loops.makeFinal(iteration: scope) }
         // Save the iteration's initial state and time, which are needed to replay it for its compensations.
         // The first iteration gets its state from the code.
         let mayCompensate: Bool =
@@ -159,7 +161,7 @@ struct ScopeRunner {
             recordPrunedCompensations(of: loop, before: current - retained)
         }
         // Otherwise the retained iterations show whether the loop's work is final.
-        if retained == 0 { recorder.scopeEnds.noteFinalWork(of: loop, before: current) }
+        if retained == 0 { scopeEnds.noteFinalWork(of: loop, before: current) }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
         host.addToCommit(deletions)
@@ -206,7 +208,7 @@ struct ScopeRunner {
 
     func enterAttempt(_ name: String, in scope: Node, rollsBack: Bool) throws -> Node {
         let (attempt, recorded) = try recorder.visit(name, kind: .attempt, in: scope)
-        if recorded == nil { recorder.scopeEnds.enter(attempt, as: rollsBack ? .reversibleAttempt : .plain) }
+        if recorded == nil { scopeEnds.enter(attempt, as: rollsBack ? .reversibleAttempt : .plain) }
         return attempt
     }
 
@@ -214,9 +216,9 @@ struct ScopeRunner {
     /// rollbacks that can still reverse its work (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
-        let released: RunChange = try recorder.scopeEnds.fail(scope, with: error)
+        let released: RunChange = try scopeEnds.fail(scope, with: error)
         if let loop = shared.core.history.loop(of: scope) {
-            recorder.loops.leave(failed: loop)
+            loops.leave(failed: loop)
             switch shared.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
             // It stores no state, because the first iteration gets its state from the code.
@@ -227,7 +229,7 @@ struct ScopeRunner {
             default: break
             }
         }
-        recorder.scopeEnds.record(released, then: call.succeed)
+        scopeEnds.record(released, then: call.succeed)
     }
 
     /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
@@ -245,7 +247,7 @@ struct ScopeRunner {
         }
         // A replay for a rollback has skipped the scope's compensations, so the scope has not ended.
         if failure != nil, recorder.isRegisteringCompensations(in: scope) { throw RunClosed() }
-        try recorder.scopeEnds.endAttempt(scope, failure: failure)
+        try scopeEnds.endAttempt(scope, failure: failure)
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 

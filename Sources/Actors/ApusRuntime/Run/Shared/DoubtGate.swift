@@ -20,6 +20,10 @@ struct DoubtGate {
         let resume: () -> Void
     }
 
+    struct State {
+        var heldBranches: [HeldBranch] = []
+    }
+
     /// Together with the key, these parts of a problem's message fit in a `RunDiagnosis`.
     private static let reasonBytesMax: Int = 280
     private static let inputBytesMax: Int = 160
@@ -77,16 +81,16 @@ struct DoubtGate {
         let doubts: [HistoryPath] = doubts(under: fork)
         let ticket: RunCore.Ticket = shared.core.wait(
             for: .event(description: "the outcome of an operation in doubt"), at: branch, until: nil)
-        shared.heldBranches.append(
+        shared.doubts.heldBranches.append(
             HeldBranch(ticket: ticket, doubts: doubts, runningBranches: runningBranches, resume: resume))
         host.report(.waitBegan)
     }
 
     /// Resumes the oldest held branch that no longer needs to wait.
     func settle() {
-        guard !shared.heldBranches.isEmpty else { return }
-        let open: [HeldBranch] = shared.heldBranches.filter { shared.core.waits[$0.ticket] != nil }
-        shared.heldBranches = open
+        guard !shared.doubts.heldBranches.isEmpty else { return }
+        let open: [HeldBranch] = shared.doubts.heldBranches.filter { shared.core.waits[$0.ticket] != nil }
+        shared.doubts.heldBranches = open
         guard let held = open.first(where: mayResume) else { return }
         _ = shared.core.endWait(held.ticket)
         let scheduler = RunScheduler(host, shared)

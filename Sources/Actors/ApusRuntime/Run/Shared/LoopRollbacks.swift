@@ -6,15 +6,9 @@ import ApusWorkflowCore
 struct LoopRollbacks {
     typealias Node = WorkflowCore.Node
 
-    private static let advice: String = """
-        pass `rollback: false` to `loop` to make each finished iteration final, or `rollback: true` to \
-        reverse all iterations after a failure
-        """
-
     let host: any RunHost
     let shared: SharedRunState
 
-    private var recorder: RunRecorder { RunRecorder(host, shared) }
     private var iterations: LoopIterations { LoopIterations(in: shared.core.history) }
 
     /// Adopts the rule of a loop that the code has reached.
@@ -40,43 +34,6 @@ struct LoopRollbacks {
         host.addToCommit(discarded.flatMap(CompensationTable(host, shared).delete))
         // A message that precedes the loop must not repeat this work.
         guard !discarded.isEmpty, !host.kind.queues.isEmpty else { return }
-        host.addToCommit(recorder.scopeEnds.add(.finalIterations, to: loop))
-    }
-
-    /// Stalls the run if the failure of an operation would reverse a finished iteration of a loop without
-    /// `rollback:`.
-    func requireRule(beforeEffectIn scope: Node) throws(RunClosed) {
-        guard let loop = iterations.loopsWithoutRule(around: scope).first(where: hasFinishedWork),
-            !recorder.isRegisteringCompensations(in: scope)
-        else { return }
-        throw recorder.stall("\(describeFinishedWork(of: loop)); \(Self.advice)")
-    }
-
-    /// Reports the loops that will stall the run after the point at which a deploy check's replay has ended.
-    func reportMissingRules(to check: ReplayFindings.Reporter) {
-        for loop in iterations.loopsWithoutRule where !shared.core.history.isInEndedFork(loop) {
-            // The next checkpoint is beyond the end of the history, so an earlier one is the only evidence.
-            if iterations.hasCheckpoint(in: loop) { continue }
-            if hasFinishedWork(loop) {
-                check.report(DeployFinding(describeFinishedWork(of: loop), advice: Self.advice))
-            } else if hasEffect(shared.core.history.rollbacks(under: loop)) {
-                let reason: String = """
-                    loop "\(recorder.path(of: loop).name)" has a pending rollback, which stalls the run if \
-                    the loop repeats without a checkpoint
-                    """
-                check.report(DeployFinding(reason, .warning, advice: Self.advice))
-            }
-        }
-    }
-
-    private func describeFinishedWork(of loop: Node) -> String {
-        "a finished iteration of loop \"\(recorder.path(of: loop).name)\" still has a pending rollback"
-    }
-
-    private func hasFinishedWork(_ loop: Node) -> Bool { hasEffect(iterations.finishedRollbacks(of: loop)) }
-
-    /// A rejected call keeps its rollback, but has nothing to reverse.
-    private func hasEffect(_ rollbacks: [Node]) -> Bool {
-        !rollbacks.isEmpty && RunPlans(host, shared).mayHaveEffect(anyOf: rollbacks)
+        host.addToCommit(ScopeEnds(host, shared).add(.finalIterations, to: loop))
     }
 }

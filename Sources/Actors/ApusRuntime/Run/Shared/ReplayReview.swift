@@ -196,7 +196,7 @@ struct ReplayReview {
             let other: String = history.endOfReplay.map { "continues at \"\($0)\"" } ?? "ends the run"
             doubt(name, "waits for a message, but the code \(other) when its actor next wakes")
         }
-        if !isRollingBack { LoopRollbacks(host: host, shared: shared).reportMissingRules(to: check) }
+        if !isRollingBack { LoopRuleCheck(host: host, shared: shared).reportMissingRules(to: check) }
         for node in unregistered { reportMissingCode(of: node, isRollingBack: isRollingBack) }
         check.finish(nil)
     }

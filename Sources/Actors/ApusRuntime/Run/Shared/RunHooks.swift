@@ -30,7 +30,8 @@ struct RunHooks {
         return perform("onFailure") { try host.instance.handleFailure(failure, now: $0) }
     }
 
-    /// Returns nil if the kind has no such hook and no sub-agents, or if it has already run for this cancellation.
+    /// Returns nil if the kind has no such hook and no sub-agents, or if it has already run for this
+    /// cancellation.
     func onCancel() -> RecordableTurn? {
         guard host.kind.handlesCancellation || host.mayHaveSubAgents else { return nil }
         guard !shared.core.record.isReopenedAfterCancellation else { return nil }

@@ -66,7 +66,7 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
         _ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
 }
 
-/// The requests with which an operation ends the current execution.
+/// The requests with which an operation ends the current execution, or reports its progress.
 protocol ExecutionControl {
     /// Stalls the run until compatible code is deployed (W7).
     /// - Parameter isQuarantined: Whether the run keeps crashing the process (W13). If so, only a request
@@ -76,6 +76,8 @@ protocol ExecutionControl {
     func replay()
     /// Ends the current execution, so that its pending and later operations throw (W45).
     func close(isCancelled: Bool)
+    /// Releases the messages of the failed scopes whose errors the code in `scope` has caught.
+    func codeContinues(in scope: WorkflowCore.Node) throws(RunClosed)
     /// Completes the run with `output`, unless it must stall.
     func complete(with output: [UInt8], at endOperation: WorkflowCore.Node?)
     /// Counts a call of a closed workflow, and abandons the workflow after too many.

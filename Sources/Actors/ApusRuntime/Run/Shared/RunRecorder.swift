@@ -21,9 +21,7 @@ struct RunRecorder {
 
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
-    var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(shared: shared, stall: stall) }
-    var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
     var doubts: DoubtGate { DoubtGate(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
@@ -137,7 +135,7 @@ struct RunRecorder {
         // The caller still registers the rollback of the operation at which skipped code stops.
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         if scope != .root, kind.hasEffect, place?.recorded?.isOpen ?? true {
-            try loops.requireRule(beforeEffectIn: scope)
+            try requireLoopRule(beforeEffectIn: scope)
         }
         guard let place else {
             // The execution may only replay, and has reached the end of the recorded operations.
@@ -150,9 +148,16 @@ struct RunRecorder {
         } else if scope != .root, !shared.core.history.hasChildren(place.node) {
             try requireUnreversed(scope)
         }
-        if shared.scopeEnds.hasFailedScopes { try scopeEnds.codeContinues(in: scope) }
+        if shared.scopeEnds.hasFailedScopes { try host.execution.codeContinues(in: scope) }
         publishPosition(at: place.node)
         return place
+    }
+
+    private func requireLoopRule(beforeEffectIn scope: Node) throws(RunClosed) {
+        guard let reason = LoopRuleCheck(host: host, shared: shared).stallReason(beforeEffectIn: scope),
+            !isRegisteringCompensations(in: scope)
+        else { return }
+        throw stall(reason)
     }
 
     /// Stalls the run if changed code continues a scope whose work has been rolled back.

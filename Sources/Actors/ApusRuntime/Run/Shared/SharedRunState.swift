@@ -31,7 +31,7 @@ final class SharedRunState: @unchecked Sendable {
     var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()
-    var heldBranches: [DoubtGate.HeldBranch] = []
+    var doubts: DoubtGate.State = DoubtGate.State()
     var catchUp: CatchUp.State?
     var cancellations: ChildCancellations.State = ChildCancellations.State()
 
