@@ -168,7 +168,8 @@ struct SubAgentStopTests {
         try await run.create("ann book")
         try await node.settle()
         let detail = try await run.steer(restarts ? .restart(input: nil) : .cancel(rollback: false)).detail
-        #expect(detail.contains(#"not rolled back: "plan-calls-0/0/call/tool/ann/reserve""#))
+        let fate: String = restarts ? "rolled back first" : "become owed"
+        #expect(detail.contains(#"\#(fate): "plan-calls-0/0/call/tool/ann/reserve""#))
     }
 
     @Test("A deadline stops the sub-agent, and does not wait for it", arguments: [false, true])

@@ -42,10 +42,19 @@ struct UnfinishedRollbackTests {
             } rollback: {
                 $0.state.taken -= 1
             }
-            try await workflow.reversible("charge", input: NoInput()) { _, _ in
-                log.record("charge")
-            } rollback: { _, _ in
-                try sendRefund()
+            if refund == .fails {
+                // A step's rollback would be retried, whereas a turn's becomes owed.
+                try await workflow.step("pay") { log.record("charge") }
+                try await workflow.turn("charge") { _ in
+                } rollback: { _ in
+                    try sendRefund()
+                }
+            } else {
+                try await workflow.reversible("charge", input: NoInput()) { _, _ in
+                    log.record("charge")
+                } rollback: { _, _ in
+                    try sendRefund()
+                }
             }
             try await workflow.sleep("delivery", for: .days(1))
             if log.names.contains("lose") { throw Unretryable("the parcel is lost") }
@@ -129,8 +138,11 @@ struct UnfinishedRollbackTests {
         try node.command(.restart(input: nil), on: Self.buyer)
         log.record("break")
         try node.run(for: .hours(2))
+        let failure = Steering(performing: .failStep("charge/#0"))
+        try node.perform(.steer(failure), on: Self.buyer)
         node.restart()
         try node.command(.recover, on: Self.buyer)
+        try node.perform(.steer(failure), on: Self.buyer)
         #expect(try node.status(of: Self.buyer) == "stalled")
         #expect(throws: ActorError.self) { try response(to: .restart(input: nil), of: node) }
         #expect(log.names == ["charge", "break"])
