@@ -280,7 +280,7 @@ struct ConsumerTests {
     }
 
     @Test(
-        "A lost race returns a message, with a warning, unless `commit:` settled it",
+        "W288: the message of a lost race whose turn stays is a dead letter, unless `commit:` settled it",
         arguments: [false, true])
     func commitSettlesMessage(usesCommit: Bool) throws {
         let node = try start(["pay"]) { workflow, _ in
@@ -296,8 +296,8 @@ struct ConsumerTests {
         }
         try node.run(for: .minutes(6))
         #expect(try node.json("state", "count", of: "lab/e") == "1")
-        #expect(try node.bodies(in: "jobs", of: "lab/e") == (usesCommit ? [] : ["pay"]))
-        #expect(node.logLines(with: "may have applied").isEmpty == usesCommit)
+        #expect(try node.bodies(in: "jobs", of: "lab/e").isEmpty)
+        #expect(try node.bodies(in: "jobs:failed", of: "lab/e") == (usesCommit ? [] : ["pay"]))
     }
 
     @Test(

@@ -86,10 +86,7 @@ struct NestedSagaModel {
         operation.kind == .turn || (operation.kind == .child && !observed.returned.contains(operation.name))
     }
 
-    private var hasFailed: Bool {
-        let root: String = saga.root.name
-        return observed.thrown.contains(root) || (saga.shipmentFails && observed.returned.contains(root))
-    }
+    private var hasFailed: Bool { observed.thrown.contains(saga.root.name) || observed.hasShipmentThrown }
 
     /// Whether a scope may have ended unobserved, because its code still waits for a rollback.
     private var mayHideEnds: Bool {

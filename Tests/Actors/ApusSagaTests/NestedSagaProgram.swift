@@ -29,6 +29,9 @@ final class NestedSagaProgram: Sendable {
         var returned: Set<String> = []
         var thrown: Set<String> = []
         var verdicts: [String: Verdict] = [:]
+        /// A rejected shipment throws only after its own rollback.
+        var hasShipmentThrown: Bool = false
+        var hasShipmentReturned: Bool = false
         /// The deliveries in their order.
         var deliveries: [Delivery] = []
         /// The requests of local steps, in their order.
@@ -52,7 +55,13 @@ final class NestedSagaProgram: Sendable {
     var script: Sale.Script {
         { [self] workflow, provider in
             let used: String = try await perform(saga.root, provider, in: &workflow)
-            try await workflow.use("ship", of: provider, for: used)
+            do {
+                try await workflow.use("ship", of: provider, for: used)
+                observe { $0.hasShipmentReturned = true }
+            } catch let failure as StepFailure {
+                observe { $0.hasShipmentThrown = true }
+                throw failure
+            }
             if saga.destroysActor { try await workflow.turn("destroy") { $0.destroy() } }
         }
     }

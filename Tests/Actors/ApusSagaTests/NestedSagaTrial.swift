@@ -105,7 +105,9 @@ struct NestedSagaTrial {
         shop.node.restart()
         try shop.node.run()
         try work()
-        if try Self.isFinal(status()) { return nil }
+        // A run that has shipped can remain for its rollbacks after destroying its own actor.
+        let hasShipped: Bool = program.observations.withLock { $0.hasShipmentReturned }
+        if try hasShipped || Self.isFinal(status()) { return nil }
         let model = NestedSagaModel(
             saga: saga, observed: program.observations.withLock { $0 }, isShipped: false, isDestroyed: true)
         shop.node.restart(crashingAfter: records)
