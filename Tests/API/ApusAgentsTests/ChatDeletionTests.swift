@@ -48,6 +48,20 @@ private struct Account: DurableActor {
 private struct Report: DurableActor {
     typealias Input = Int
 
+    struct Actions: Declarations {
+        /// Adds the links of finished tasks, which is much faster than running them. Their IDs sort first.
+        let addLinks = Action<Int, NoOutput> { turn, count in
+            for number in 0..<count {
+                let copy: String = "-\(number)"
+                try turn.db.execute(
+                    """
+                    INSERT INTO agent_links SELECT \(copy), replace(link, id, \(copy))
+                    FROM agent_links ORDER BY id DESC LIMIT 1
+                    """)
+            }
+        }
+    }
+
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.forEach("all", over: Array(0..<workflow.requiredInput)) { (branch, _) -> Void in
             let model = ScriptedModel(.call("ask", ["task": "Buy"]), .text("Done."))
@@ -108,9 +122,10 @@ struct ChatDeletionTests {
 
     @Test("W287: the sub-agents that an actor has created are refunded and deleted with it")
     func dedicatedSubAgentsAreDeleted() async throws {
-        // One turn can send only 1,024 messages.
-        let tasks: Int = TestTier.choose(quick: 3, system: 1_030)
+        let tasks: Int = 3
         let node = try await startReport(tasks: tasks)
+        // One turn can send only 1,024 messages.
+        _ = try await node.client.report("ada").addLinks(TestTier.choose(quick: 1, system: 1_030))
         _ = try await node.client.account("ada").deleteReport()
         try await node.settle()
         try await node.advance(by: .minutes(2))
