@@ -25,7 +25,10 @@ package enum PostponedDestruction {
 
 extension RunRecord {
     /// Whether the rollbacks of a destroyed actor have ended, so that its data must be deleted.
-    package var isReadyForDeletion: Bool { isBeingDestroyed && status.hasEnded && owedRollbackCount == 0 }
+    package var isReadyForDeletion: Bool {
+        guard isBeingDestroyed, status.hasEnded else { return false }
+        return owedRollbackCount == 0
+    }
 
     /// Whether `awaitRun` returns. A destroyed actor first runs its rollbacks, and frees its key if it can.
     package var hasOutcome: Bool {
