@@ -3,7 +3,6 @@ import ApusRuntime
 import ApusStorage
 import Synchronization
 
-
 /// A store that can delay its commit and apply notifications until the test releases them.
 final class HeldStore: HostStore {
     enum ReadKind: Equatable {
