@@ -174,7 +174,7 @@ final class DeduplicationPart: ActorPart {
         guard let key = request.clientKey else { return .accepted }
         _ = try lookUp(key, host)
         if let running {
-            return request.repeats(running.fingerprint(numbers: .byValueExceptStrings)) ? .accepted : .reused
+            return request.repeats(running.fingerprint(numbers: .byValue)) ? .accepted : .reused
         }
         return IdempotencyKeyCheck(request, against: core, at: host.now)
     }
@@ -287,7 +287,7 @@ final class DeduplicationPart: ActorPart {
         let outcome: DeduplicationCore.Outcome = outcome()
         let changes = core.record(
             identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
-            fingerprint: isMessageKey ? nil : request.storableFingerprint(host), at: host.now.rawValue
+            fingerprint: isMessageKey ? nil : request.storableFingerprint, at: host.now.rawValue
         ) { host.isUnfinished($0) }
         if identity.isKey { unloadIfFull(host) }
         guard isMessageKey else { return changes.map(TurnOperation.init) }
@@ -312,7 +312,7 @@ final class DeduplicationPart: ActorPart {
     /// Returns the operations that reserve the request's idempotency key, so that no different request can
     /// use it. No response is stored.
     func bindKey(of request: ActorRequest, _ host: any PartHost) throws(ActorError) -> [TurnOperation] {
-        guard let key = request.clientKey, let fingerprint = request.storableFingerprint(host) else {
+        guard let key = request.clientKey, let fingerprint = request.storableFingerprint else {
             return []
         }
         try load(key, host)
@@ -334,10 +334,8 @@ final class DeduplicationPart: ActorPart {
 
 extension ActorRequest {
     /// The fingerprint to store with the request's idempotency key, or nil if it has no key.
-    fileprivate func storableFingerprint(_ host: any PartHost) -> RequestFingerprint? {
-        guard clientKey != nil else { return nil }
-        let keepsStrings: Bool = host.admission.version.supports(.literalStringFingerprints)
-        return fingerprint(numbers: keepsStrings ? .byValueExceptStrings : .byValue)
+    fileprivate var storableFingerprint: RequestFingerprint? {
+        clientKey == nil ? nil : fingerprint(numbers: .byValue)
     }
 }
 
