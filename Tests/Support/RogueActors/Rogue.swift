@@ -122,8 +122,7 @@ public struct Rogue: DurableActor {
         let retry = RetryPolicy(retries: 5, initial: .milliseconds(1), cap: .milliseconds(1))
         // On a busy machine, a correct attempt or a stack overflow can take longer than the short timeout.
         let timeout: Duration = blocksStep(bug) ? .milliseconds(400) : .seconds(30)
-        try await workflow.reversible("effect", input: NoInput(), retry: retry, timeout: timeout) {
-            [self] _, _ in
+        try await workflow.step("effect", retry: retry, timeout: timeout) { [self] in
             pass(.effect, bug)
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { [self] in
@@ -135,9 +134,13 @@ public struct Rogue: DurableActor {
         } commit: { [self] turn, value in
             pass(.commit, bug)
             turn.state.count += value
-        } rollback: { [self] _, _ in
-            pass(.rollback, bug)
-        } rollbackCommit: { _, _ in
+        }
+        if bug?.place == .rollback {
+            try await workflow.reversible("reversed", input: NoInput(), retry: retry, timeout: timeout) {
+                _, _ in
+            } rollback: { [self] _, _ in
+                pass(.rollback, bug)
+            }
         }
         if bug?.place == .retryIf {
             let decide: @Sendable (any Error) -> Bool = { [self] _ in
