@@ -57,7 +57,8 @@ struct RogueCell: Sendable, CustomStringConvertible {
         case .asyncActionTurn: #"the turn "add""#
         case .body, .branch: "the code of the run"
         case .turn: #"the turn "turn""#
-        case .effect, .effectGroup, .rollback: #"the effect of step "effect""#
+        case .effect, .effectGroup: #"the effect of step "effect""#
+        case .rollback: #"the effect of step "reversed""#
         case .commit: #"the commit turn of the step "effect""#
         case .retryIf, .decodedMessage: "the coding implementation of a value"
         case .encodedResult: #"the turn "encoded""#
