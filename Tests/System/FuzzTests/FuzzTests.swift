@@ -125,6 +125,7 @@ struct FuzzTests {
         "ApusProtocol/Access/AccessTable": "AccessBook",
         "ApusProtocol/Access/AccessGrant": "AccessBook",
         "ApusProtocol/Access/SecretText": "SecretText",
+        "ApusBase/UserText": "SecretText",
         "ApusProtocol/Access/RequestContext": "RequestContext",
         "ApusProtocol/Access/RequestOrigin": "RequestContext",
         "ApusProtocol/Access/TraceContext": "RequestContext",
@@ -173,6 +174,7 @@ struct FuzzTests {
         // The following files need no target of their own, because they read only verified rows and records.
         "ApusBackup/Restore/MessageCount": "JournalRecord",
         "ApusRuntime/UserCode/StateReader": "JSONObject",
+        "ApusRuntime/Parts/RecordedResponse": "JSONObject",
         "ApusActorData/Export/ActorContents": "JournalRecord",
         "ApusStorage/PartitionStore/Recovery/RepairUndo": "JournalRecord",
         "ApusTesting/MemoryStore/MemoryStore": "JournalRecord",
