@@ -8,11 +8,7 @@ import ApusProtocol
 package struct RequestFingerprint: Hashable, Sendable {
     /// The form in which numbers, and strings that contain only a number, are hashed.
     package enum NumberForm: Sendable, CaseIterable {
-        /// All spellings of a number are equal, but strings are compared as written. Nodes store this form
-        /// from format version 11.
-        case byValueExceptStrings
-        /// Like the previous form, and a string equals the number that it spells. Nodes store this form in
-        /// format versions 8 to 10.
+        /// All spellings of a number are equal. Nodes store this form from format version 8.
         case byValue
         /// The form that nodes store before format version 8.
         case asWritten
@@ -100,11 +96,9 @@ package struct RequestFingerprint: Hashable, Sendable {
     }
 
     private static func spelling(of scalar: ArraySlice<UInt8>, as form: NumberForm) -> ArraySlice<UInt8> {
-        let isString: Bool = scalar.first == UInt8(ascii: "\"")
-        if isString, form == .byValueExceptStrings { return scalar }
-        let content = isString ? scalar.dropFirst().dropLast() : scalar
+        let content = scalar.first == UInt8(ascii: "\"") ? scalar.dropFirst().dropLast() : scalar
         guard form != .asWritten, let digits = JSONNumber.plainDigits(content) else { return scalar }
-        return form == .unquoted ? content : digits[...]
+        return form == .byValue ? digits[...] : content
     }
 
     private static func endOfScalar(at start: Int, in json: [UInt8]) -> Int {

@@ -28,8 +28,6 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case recordedResponses
     /// A failed firing and a resent call keep the idempotency key of their action.
     case repeatedActionKeys
-    /// A request's fingerprint distinguishes strings that spell the same number.
-    case literalStringFingerprints
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

@@ -32,23 +32,6 @@ import Testing
         #expect(Set(fingerprints).count == groups.count)
     }
 
-    @Test(
-        "Strings that spell the same number differ, and a retry still matches the forms of earlier releases")
-    func stringsAreComparedAsWritten() {
-        func fingerprint(_ json: String, _ form: RequestFingerprint.NumberForm) -> RequestFingerprint {
-            RequestFingerprint(names: [], json: Array(json.utf8), caller: nil, numbers: form)
-        }
-        func matches(_ retry: String, _ stored: RequestFingerprint) -> Bool {
-            RequestFingerprint.NumberForm.allCases.contains { stored.matches(fingerprint(retry, $0)) }
-        }
-        let text: RequestFingerprint = fingerprint(#"["1.10",2.50]"#, .byValueExceptStrings)
-        #expect(matches(#"["1.10",2.5]"#, text))
-        #expect(!matches(#"["1.1",2.50]"#, text))
-        #expect(!matches(#"["1.10"]"#, fingerprint(#"["1.1"]"#, .byValueExceptStrings)))
-        #expect(matches(#"["1.10"]"#, fingerprint("[1.1]", .byValueExceptStrings)))
-        #expect(matches(#"["1.10",2.50]"#, fingerprint(#"["1.10",2.50]"#, .byValue)))
-    }
-
     @Test("Different requests have different fingerprints")
     func differentRequestsDiffer() {
         let bodies = [
