@@ -86,7 +86,8 @@ class Node:
     def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
         if self.process:
             self.process.send_signal(how)
-            self.process.wait(120)
+            # A graceful stop waits up to two minutes for actions that have made a change.
+            self.process.wait(240)
 
     def request(self, method: str, path: str, body: object = None, key: str | None = None) -> tuple[int, Any]:
         """Returns the status and the JSON response; the status is 0 if there was no response."""
