@@ -68,7 +68,9 @@ extension Shard {
         activity.runningStep = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
         activity.runningAttemptCount = actors.reduce(0) { $0 + $1.run.runningAttemptCount }
-        activity.hasMessagesInFlight = !courier.busyPartitions.isEmpty
+        activity.hasMessagesInFlight = courier.busyPartitions.contains {
+            partitions[$0]?.outbox.hasUnacknowledgedMessages == true
+        }
         activity.hasLeasedJobs = partitions.values.contains { $0.leases.hasLeases }
         activity.progressCount = counters.records + counters.requests + counters.steps
         return activity

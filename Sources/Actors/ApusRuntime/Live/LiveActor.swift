@@ -133,7 +133,7 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether the actor is idle and can hibernate.
     var canHibernate: Bool {
-        lifecycle.isActive && turnSite == nil && slot.queue.senderCount == 0
+        lifecycle.isActive && turnSite == nil && !slot.queue.hasUnidentifiedSenders
             && (run.isStopped || run.isWaiting) && !run.isSearchingQueues && !run.isRetryingRollbacks
             && partition.committedPosition >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
     }

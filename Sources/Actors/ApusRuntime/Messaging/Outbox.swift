@@ -360,6 +360,8 @@ final class Outbox {
         return !core.isEmpty
     }
 
+    var hasUnacknowledgedMessages: Bool { !core.isEmpty }
+
     func timerFired() {
         guard !shard.isStopping else { return }
         if let trimAt, trimAt <= shard.reading.monotonic { deleteAcknowledgedMessages() }

@@ -44,6 +44,8 @@ struct Deactivation: ActorProcedure {
         run.checkConditions()
         // The hook may have destroyed the actor.
         guard actor.lifecycle.isActive else { return }
+        // An overdue sender would wake the actor again at once.
+        actor.expireWaiters(actor.now.rawValue)
         actor.lifecycle.leave()
         recordWaits()
         beginUnload()
@@ -124,7 +126,7 @@ struct Deactivation: ActorProcedure {
         var moved: [(request: ShardRequest, error: ActorError)] = []
         var operations: [TurnOperation] = []
         for sender in actor.slot.queue.takeSenders() {
-            guard sender.request.request.identityInActor == nil else {
+            guard !sender.hasIdentity else {
                 moved.append((sender.request, .moved))
                 continue
             }
@@ -357,6 +359,14 @@ struct Deactivation: ActorProcedure {
 
     /// The partition time at which this process must reactivate the unloaded actor, if any.
     var nextWake: UInt64? {
+        guard actor.waiterCount > 0, !actor.commit.isDiscarded else { return nextWakeForWork }
+        // Senders keep waiting in the slot. Only the actor can end their wait at a timeout or an expiry.
+        let expiry: UInt64 = actor.isParked ? .max : parts.queues.nextExpiry(actor)
+        let time: UInt64 = min(nextWakeForWork ?? .max, actor.slot.queue.nextTimeout, expiry)
+        return time == .max ? nil : time
+    }
+
+    private var nextWakeForWork: UInt64? {
         let wake = actor.commit.wake
         let lifecycle = actor.lifecycle
         // Wait one second after a rejected record, to avoid a busy loop if every activation fails the same

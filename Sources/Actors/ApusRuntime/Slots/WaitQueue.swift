@@ -13,6 +13,8 @@ final class WaitQueue {
         var message: UInt64
         /// When the sender stops waiting, in microseconds since 1970, or nil to wait indefinitely.
         var timeout: UInt64?
+
+        var hasIdentity: Bool { request.request.identityInActor != nil }
     }
 
     /// Requests that arrived while the actor was busy or its data was not cached. They are all older than
@@ -38,6 +40,8 @@ final class WaitQueue {
 
     var hasBlockedRequests: Bool { !blockedRequests.isEmpty }
     var senderCount: Int { senders?.count ?? 0 }
+    /// Whether a handover must store an identity for a sender, which needs the actor in memory.
+    var hasUnidentifiedSenders: Bool { senders?.unidentifiedCount ?? 0 > 0 }
     var blockedCount: Int { blockedRequests.count }
     var readyCount: Int { readyRequests.count }
     /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in

@@ -8,6 +8,8 @@ final class WaitingSenders {
     /// The senders waiting for each message. A retried request adds another sender for the same message.
     private var sendersByMessage: [UInt64: [ObjectIdentifier]] = [:]
     private var timeouts = TimerCore<ObjectIdentifier>()
+    /// The number of senders whose request has no identity, so that it cannot be repeated at another owner.
+    private(set) var unidentifiedCount: Int = 0
 
     var count: Int { senders.count }
     var nextTimeout: UInt64? { timeouts.nextDeadline() }
@@ -15,6 +17,7 @@ final class WaitingSenders {
     func add(_ sender: Sender) {
         let id = ObjectIdentifier(sender.request)
         senders.append(sender, forKey: id)
+        if !sender.hasIdentity { unidentifiedCount += 1 }
         sendersByMessage[sender.message, default: []].append(id)
         if let timeout = sender.timeout { timeouts.schedule(id, at: timeout) }
     }
@@ -40,6 +43,7 @@ final class WaitingSenders {
     func takeAll() -> [Sender] {
         sendersByMessage = [:]
         timeouts = TimerCore()
+        unidentifiedCount = 0
         return exchange(&senders, with: OrderedTable()).values
     }
 
@@ -47,6 +51,7 @@ final class WaitingSenders {
         guard let sender = senders.removeValue(forKey: id) else { return nil }
         sendersByMessage[sender.message]?.removeAll { $0 == id }
         if sendersByMessage[sender.message]?.isEmpty == true { sendersByMessage[sender.message] = nil }
+        if !sender.hasIdentity { unidentifiedCount -= 1 }
         if sender.timeout != nil { timeouts.cancel(id) }
         return sender
     }

@@ -35,7 +35,6 @@ struct StatusReadTests {
         _ = try await WorkflowHarness { _ in Mail() }.run(.live, allowsForcedCrash: false) { node in
             _ = try await node.call("sender", "a", "post")
             try await node.waitFor("the acknowledgement") {
-                // Only a retry updates `hasMessagesInFlight`.
                 node.host.retryMessages(to: PartitionID(0))
                 let activity: HostActivity = await node.host.activity()
                 return activity.isQuiescent(exceptAttempts: 0) && !activity.hasMessagesInFlight

@@ -101,7 +101,6 @@ extension HarnessNode where R == Lab {
         var rounds = 0
         var activity = HostActivity()
         try await waitUntil("the node is idle: \(activity)", every: nil) {
-            // This also updates `hasMessagesInFlight`.
             host.retryMessages(to: PartitionID(0))
             guard let current = await activityUnlessCrashed() else {
                 rounds = 0
