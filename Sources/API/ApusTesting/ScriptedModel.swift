@@ -1,3 +1,4 @@
+import Apus
 import ApusModels
 import Synchronization
 
@@ -29,6 +30,20 @@ public final class ScriptedModel: ChatModel {
         /// arguments.
         public static func call(_ tool: String, _ arguments: RawJSON = [:]) -> Reply {
             Reply(parts: [.toolCall(ToolCall(id: "", name: tool, arguments: arguments.description))])
+        }
+
+        /// Returns a reply that calls a tool with arguments that are not all literals.
+        ///
+        /// An argument that cannot be encoded as JSON, such as infinity, becomes `null`.
+        @_disfavoredOverload
+        public static func call(_ tool: String, _ arguments: KeyValuePairs<String, any Encodable>) -> Reply {
+            call(tool, RawJSON.object(arguments.map { (name: $0.key, value: json(of: $0.value)) }))
+        }
+
+        private static func json(of value: any Encodable) -> RawJSON {
+            if let json = value as? RawJSON { return json }
+            guard let bytes = try? PayloadCoding.encode(value) else { return .null }
+            return RawJSON(bytes: bytes) ?? .null
         }
 
         /// Returns a reply with the parts of both replies, in order.

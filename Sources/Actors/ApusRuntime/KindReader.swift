@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusExecutor
+import ApusProtocol
 import CApusTraps
 
 /// Derives the input and output schemas of a program's actor kinds.
@@ -29,7 +30,10 @@ package enum KindReader {
         let declaration: DeclaredKind = kind.clientDeclaration { type in
             let probe: @Sendable () -> TypeShape = {
                 let probe = TypeProbe(recordsNames: true)
-                probe.defaultValue = { ($0 as? any Defaulted.Type)?.init() }
+                probe.defaultValue = { type in
+                    if type == ConnectionID.self { return ConnectionID(rawValue: 0) }
+                    return (type as? any Defaulted.Type)?.init()
+                }
                 return probe.shape(of: type)
             }
             do {

@@ -31,16 +31,20 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
     public var metadata: PromptMetadata?
 
     /// Creates a prompt with the text `content`.
-    public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil) {
+    public init(
+        _ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil,
+        metadata: PromptMetadata? = nil
+    ) {
         self.content = content
         self.id = id
         self.whenBusy = whenBusy
         self.budget = budget
+        self.metadata = metadata
     }
 
     /// Creates a prompt with files. Its text may be empty.
-    public init(_ content: String, files: [Blob], id: String? = nil) {
-        self.init(content, id: id)
+    public init(_ content: String, files: [Blob], id: String? = nil, metadata: PromptMetadata? = nil) {
+        self.init(content, id: id, metadata: metadata)
         self.files = files
     }
 

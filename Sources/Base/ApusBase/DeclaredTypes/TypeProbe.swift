@@ -49,8 +49,11 @@ package final class TypeProbe {
     private let recordsNames: Bool
     /// Returns a valid value of a type, with which probing continues after that type rejects every sample.
     package var defaultValue: (any Any.Type) -> Any? = { _ in nil }
-    /// Valid values by type, from the properties of default values.
-    private var knownValues: [ObjectIdentifier: Any] = [ObjectIdentifier(TimeZone.self): TimeZone.gmt]
+    /// Valid values of types that reject every sample. The properties of default values add to them.
+    private var knownValues: [ObjectIdentifier: Any] = [
+        ObjectIdentifier(TimeZone.self): TimeZone.gmt,
+        ObjectIdentifier(ActorKey.self): ActorKey(unchecked: ["a"]),
+    ]
 
     package init(recordsNames: Bool = false, hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) {
         self.recordsNames = recordsNames

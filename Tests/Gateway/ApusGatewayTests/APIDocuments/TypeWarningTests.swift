@@ -33,6 +33,14 @@ import Testing
         #expect(TypeScriptText.render(kinds).contains(": string]: unknown"))
     }
 
+    @Test("A type with an actor key is typed")
+    func actorKeyIsTyped() {
+        let kinds = kinds(Profile<ActorKey>.self)
+        #expect(TypeWarnings(kinds).messages == [])
+        #expect(TypeScriptText.render(kinds).contains("middle: string[]"))
+        #expect(SwiftText.render(kinds).contains("lastProperty"))
+    }
+
     @Test("The properties after a standard type that validates its value are kept")
     func standardTypesAreComplete() {
         let types: [any Codable.Type] = [
