@@ -144,12 +144,7 @@ extension NodeConfiguration {
             gateway.access.authorizers[kind.name] = { authorizer.authorize($0, $1, $2) }
             gateway.access.actionsWithoutLateOutput[kind.name] = kind.actionsWithoutLateOutput
         }
-        if !gateway.access.authorizers.isEmpty || !gateway.access.searchAuthorizers.isEmpty {
-            // A holder may keep the messages of a kind that restricts its readers.
-            gateway.access.authorizers[UndeliveredHolder.kindName] = { _, _, reply in
-                reply(ActorError(.forbidden, "kind \(UndeliveredHolder.kindName) requires the operate scope"))
-            }
-        }
+        gateway.access.restrictHolders(ofKind: UndeliveredHolder.kindName)
         return gateway
     }
 }

@@ -44,6 +44,7 @@ final class RestartableHost: MonitoredHosts {
     let faults: StepFaults
     /// The webhooks of the most recently deployed registry.
     let webhooks: Mutex<[WebhookRoute]> = Mutex([])
+    let access: UserAccess
 
     init(
         _ definitions: [any ActorKindDefinition], clock: ManualClock, settings: HostSettings, logger: Logger,
@@ -53,6 +54,7 @@ final class RestartableHost: MonitoredHosts {
         self.clock = clock
         self.settings = settings
         self.logger = logger
+        access = UserAccess(definitions, logger: logger)
         let store = MemoryStore(
             crashAfter: crashPlan?.recordsBeforeCrash ?? ForcedDisturbance.recordsBeforeCrash)
         let host = Self.makeHost(definitions, store, clock, settings, logger, faults, incarnation: 0)
@@ -90,6 +92,7 @@ final class RestartableHost: MonitoredHosts {
     /// - Parameter number: The incarnation to crash. Does nothing if it has already ended.
     /// - Parameter program: The kinds for the next incarnation, or nil to keep the current ones.
     func crash(_ number: Int? = nil, into program: [any ActorKindDefinition]? = nil) {
+        if let program { access.deploy(program) }
         typealias ActivityWaiters = [CheckedContinuation<HostActivity?, Never>]
         let made = state.withLock {
             state -> (old: MemoryStore, new: HostInstance, activityWaiters: ActivityWaiters)? in

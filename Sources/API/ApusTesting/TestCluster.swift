@@ -22,9 +22,9 @@ public final class TestCluster<R: Registry>: Sendable {
     /// A client that is connected to the cluster.
     public let client: Client<R>
     let hosts: SharedHosts
-    private let gateway: ClientGateway
+    let access: UserAccess
+    let lifetime: NodeLifetime
     private let idleWaiter: IdleWaiter
-    private let monitor: Task<Void, any Error>
 
     /// Starts a cluster.
     /// - Parameters:
@@ -45,31 +45,25 @@ public final class TestCluster<R: Registry>: Sendable {
         let hosts = SharedHosts(
             kinds, count: min(max(2, nodes), 16), seed: seed, clock: clock, logger: logger)
         self.hosts = hosts
+        access = UserAccess(kinds, logger: logger)
+        lifetime = NodeLifetime { hosts.shutDown() }
         idleWaiter = IdleWaiter(
             clock: clock, timeout: timeout, delayedAttemptCount: { 0 },
             currentActivity: { await hosts.activity() })
-        gateway = try await ClientGateway.start(service: hosts, host: "127.0.0.1", port: 0, logger: logger)
+        let gateway = try await ClientGateway.start(
+            service: hosts, host: "127.0.0.1", port: 0, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
-        monitor = BlockedCallMonitor(hosts: hosts, idleWaiter: idleWaiter, logger: logger).start()
-    }
-
-    deinit {
-        monitor.cancel()
-        Task { [client, gateway, hosts] in await Self.shutDown(client, gateway, hosts) }
-    }
-
-    private static func shutDown(_ client: Client<R>, _ gateway: ClientGateway, _ hosts: SharedHosts) async {
-        await client.close()
-        await gateway.stop(within: .zero)
-        hosts.shutDown()
+        let monitor = BlockedCallMonitor(hosts: hosts, idleWaiter: idleWaiter, logger: logger).start()
+        lifetime.add { [client] in
+            monitor.cancel()
+            await client.close()
+            await gateway.stop(within: .zero)
+        }
     }
 
     /// Stops the nodes immediately. If you do not call this method, they stop when the cluster is
     /// deallocated.
-    public func stop() async {
-        monitor.cancel()
-        await Self.shutDown(client, gateway, hosts)
-    }
+    public func stop() async { await lifetime.runCleanups() }
 
     /// The current virtual time.
     public var now: Date { Date(hosts.clock.reading().wall) }

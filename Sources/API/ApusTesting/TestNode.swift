@@ -27,7 +27,8 @@ public final class TestNode<R: Registry>: Sendable {
     public let client: Client<R>
     let restartableHost: RestartableHost
     private var faults: StepFaults { restartableHost.faults }
-    private let lifetime: NodeLifetime
+    let lifetime: NodeLifetime
+    private let registry: R
     private let logger: Logger
     private let gateway: ClientGateway
     private let timeout: Duration
@@ -48,16 +49,18 @@ public final class TestNode<R: Registry>: Sendable {
         let host = RestartableHost(
             kinds, clock: ManualClock(startingAt: start), settings: .forTests, logger: logger,
             faults: StepFaults())
-        try await self.init(host, webhooks, timeout: timeout, logger: logger, lifetime: NodeLifetime(host))
+        let lifetime = NodeLifetime { host.shutDown() }
+        try await self.init(registry, host, webhooks, timeout: timeout, logger: logger, lifetime: lifetime)
         let monitor = BlockedCallMonitor(hosts: host, idleWaiter: idleWaiter, logger: logger).start()
         lifetime.add { monitor.cancel() }
     }
 
     private init(
-        _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
+        _ registry: R, _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
         lifetime: NodeLifetime
     ) async throws {
         host.webhooks.withLock { $0 = webhooks }
+        self.registry = registry
         restartableHost = host
         self.timeout = timeout
         self.logger = logger
@@ -145,7 +148,7 @@ public final class TestNode<R: Registry>: Sendable {
         await restartableHost.recordRunningAttempts()
         restartableHost.crash(into: kinds)
         return try await TestNode<Next>(
-            restartableHost, webhooks, timeout: timeout, logger: logger, lifetime: lifetime)
+            registry, restartableHost, webhooks, timeout: timeout, logger: logger, lifetime: lifetime)
     }
 
     /// Makes the next `times` attempts of a step throw `error` instead of running the step's closure.
@@ -163,12 +166,23 @@ public final class TestNode<R: Registry>: Sendable {
     /// Runs the steps of a remote task in the node, so that the test needs no worker.
     ///
     /// ```swift
-    /// node.replace(Studio.transcode) { file, attempt in try await attempt.blobs.copy(file) }
+    /// node.replace(\.video.transcode) { file, attempt in try await attempt.blobs.copy(file) }
     /// ```
     ///
     /// Call this method before a run reaches such a step. The input and the output are converted to JSON and
     /// back. As with a worker, middleware does not run, and the workflow receives only the type name and the
     /// message of an error that `handler` throws. The step's retry policy applies.
+    /// - Parameters:
+    ///   - task: The path from the registry to the task.
+    ///   - handler: Performs one attempt.
+    public func replace<Input, Output>(
+        _ task: KeyPath<R, RemoteTask<Input, Output>>,
+        with handler: @escaping @Sendable (Input, StepAttempt) async throws -> Output
+    ) {
+        replace(registry[keyPath: task], with: handler)
+    }
+
+    /// Runs the steps of a remote task that is not a property of a kind in the node.
     public func replace<Input, Output>(
         _ task: RemoteTask<Input, Output>,
         with handler: @escaping @Sendable (Input, StepAttempt) async throws -> Output
@@ -199,22 +213,4 @@ public final class TestNode<R: Registry>: Sendable {
             return line
         }.joined(separator: "\n")
     }
-}
-
-/// Stops a node and its clients when the last `TestNode` that refers to the node is deallocated. Each
-/// `deploy(switchingTo:)` creates another `TestNode` for the same node.
-private final class NodeLifetime: Sendable {
-    private let cleanups: Mutex<[@Sendable () async -> Void]>
-
-    init(_ host: RestartableHost) { cleanups = Mutex([{ host.shutDown() }]) }
-
-    deinit {
-        Task { [all = cleanups.withLock { $0 }] in for cleanup in all { await cleanup() } }
-    }
-
-    func add(_ cleanup: @escaping @Sendable () async -> Void) {
-        cleanups.withLock { $0.insert(cleanup, at: 0) }
-    }
-
-    func runCleanups() async { for cleanup in cleanups.withLock({ $0 }) { await cleanup() } }
 }

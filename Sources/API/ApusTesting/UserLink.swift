@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 import Synchronization
 
-/// Passes the requests of one test user to a node, with the user's claims.
+/// Passes the requests of one test user to a node.
 ///
 /// It interrupts and resumes connections synchronously in `setOnline`. Closing a real socket would make the
 /// test wait for the client's retries.
@@ -26,13 +26,16 @@ final class UserLink: ActorService {
         var calls: [UInt64: Call] = [:]
     }
 
-    private let claims: Claims
-    private let node: any ActorService
+    private let node: any ActorService & ActorSearching
+    /// Returns an error if the user's requests to a kind must not reach the node.
+    private let rejection: @Sendable (ActorKind) -> ActorError?
     private let state = Mutex(State())
 
-    init(_ claims: Claims, to node: any ActorService) {
-        self.claims = claims
+    init(
+        to node: any ActorService & ActorSearching, rejection: @escaping @Sendable (ActorKind) -> ActorError?
+    ) {
         self.node = node
+        self.rejection = rejection
     }
 
     func setOnline(_ isOnline: Bool) {
@@ -103,11 +106,11 @@ final class UserLink: ActorService {
     func submit(
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
-        var request = request
-        request.context?.name = claims.callerName
-        request.context?.scopes = .call
-        request.context?.claims = claims
-        let id = state.withLock { [request] state in
+        if let error = rejection(request.target.kind) {
+            reply(.failure(error))
+            return RequestToken(rawValue: 0)
+        }
+        let id = state.withLock { state in
             state.lastNumber += 1
             state.calls[state.lastNumber] = Call(request: request, reply: reply)
             return state.lastNumber
@@ -125,5 +128,13 @@ final class UserLink: ActorService {
 
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         try await node.list(kind: kind, after: after, limit: limit)
+    }
+}
+
+extension UserLink: ActorSearching {
+    var attributeSchemas: [String: AttributeSchema] { node.attributeSchemas }
+
+    func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        try await node.search(search)
     }
 }

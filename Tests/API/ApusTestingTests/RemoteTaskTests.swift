@@ -8,6 +8,8 @@ private let double = RemoteTask<Int, Int>("double")
 private struct Doubler: DurableActor {
     struct State: DurableState { var commits = 0 }
 
+    let task = double
+
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         try await workflow.step(
             "double", on: double, input: 21, commit: { turn, _ in turn.state.commits += 1 },
@@ -22,7 +24,7 @@ struct RemoteTaskTests {
     @Test("A closure replaces the workers of a task, and its errors are retried")
     func closureReplacesWorkers() async throws {
         let node = try await TestNode(Doublers())
-        node.replace(double) { input, attempt in
+        node.replace(\.doubler.task) { input, attempt in
             guard attempt.number > 1 else { throw RetryAfter(.minutes(1)) }
             return 2 * input
         }

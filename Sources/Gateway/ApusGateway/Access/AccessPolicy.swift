@@ -39,6 +39,15 @@ package struct AccessPolicy: Sendable {
 
     package init() {}
 
+    /// Reserves the holders of undelivered messages for operators if any kind restricts its readers, because
+    /// a holder may keep that kind's messages.
+    package mutating func restrictHolders(ofKind kind: String) {
+        if authorizers.isEmpty, searchAuthorizers.isEmpty { return }
+        authorizers[kind] = { _, _, reply in
+            reply(ActorError(.forbidden, "kind \(kind) requires the operate scope"))
+        }
+    }
+
     /// Enables authentication and adds an operator token, which has all scopes.
     /// - Throws: `SetupError` if the token is too short or is not valid in an HTTP header.
     package mutating func require(operatorToken: String) throws(SetupError) {
