@@ -15,21 +15,24 @@ struct ReportTests {
     @Test("CSV has one heading, and keeps a formula in a key or a value as text")
     func csvHasOneHeading() throws {
         var formatter = RowFormatter(.csv)
+        var columns = ReportColumns()
         let first = formatter.add(
-            Self.result(["a"], [.text("=1+1")]), of: try #require(ActorAddress(path: "k/-a")))
+            columns.add(Self.result(["a"], [.text("=1+1")]), of: try #require(ActorAddress(path: "k/-a"))))
         let second = formatter.add(
-            Self.result(["a"], [.integer(-2)]), of: try #require(ActorAddress(path: "k/x/y")))
+            columns.add(Self.result(["a"], [.integer(-2)]), of: try #require(ActorAddress(path: "k/x/y"))))
         #expect(
             first + second + formatter.finish() == "actor_kind,actor_key,a\r\nk,'-a,'=1+1\r\nk,x/y,-2\r\n")
-        #expect(formatter.mismatch(of: Self.result(["a", "b"], [.null, .null])) != nil)
+        #expect(columns.mismatch(of: Self.result(["a", "b"], [.null, .null])) != nil)
     }
 
     @Test("JSON Lines keep every column, even if names repeat")
     func jsonKeepsRepeatedColumns() throws {
         var formatter = RowFormatter(.jsonLines)
         let result = Self.result(["actor_key", "a", "a"], [.null, .real(2), .text("x\ny")])
+        var columns = ReportColumns()
+        let labelled = columns.add(result, of: try #require(ActorAddress(path: "k/1")))
         #expect(
-            formatter.add(result, of: try #require(ActorAddress(path: "k/1")))
+            formatter.add(labelled)
                 == #"{"actor_kind":"k","actor_key":"1","actor_key_2":null,"a":2.0,"a_2":"x\ny"}"# + "\n")
     }
 
@@ -40,6 +43,33 @@ struct ReportTests {
         }
         for sql in ["", "DELETE FROM t", "SELECT 1; SELECT 2"] {
             #expect(throws: OperatorFailure.self) { try SQLReport(statement: sql) }
+            #expect(throws: OperatorFailure.self) { try SQLReport(statement: "SELECT 1", merge: sql) }
+        }
+    }
+
+    @Test("A merge groups the rows of all actors, and keeps their types and every column")
+    func mergeGroupsRows() throws {
+        let merge = RowMerge(
+            statement: #"SELECT tenant, sum("cents"), max(CENTS_2) FROM rows GROUP BY 1 ORDER BY 1"#)
+        for number in 0..<2_500 {
+            let values: [SQLValue] = [.integer(Int64(number % 1_250)), .integer(1 << 60), .real(2)]
+            try merge.add(Self.result(["tenant", "cents", "CENTS"], values))
+        }
+        var batches: [[[SQLValue]]] = []
+        try merge.finish { batches.append($0.rows ?? []) }
+        #expect(batches.map(\.count) == [1_000, 250])
+        #expect(batches.last?.last == [.integer(1_249), .integer(1 << 61), .real(2)])
+    }
+
+    @Test(
+        "A wrong merge fails at the first actor",
+        arguments: [
+            "SELECT sum(cent) FROM rows", #"SELECT sum("cent") FROM rows"#, "SELECT ? FROM rows",
+            "WITH a AS (SELECT 1) DELETE FROM rows",
+        ])
+    func wrongMergeFailsEarly(sql: String) {
+        #expect(throws: OperatorFailure.self) {
+            try RowMerge(statement: sql).add(Self.result(["cents"], [.integer(1)]))
         }
     }
 
@@ -69,6 +99,7 @@ struct ReportTests {
         "Options that cannot apply are rejected",
         arguments: [
             ["sql", "--kind", "k", "--write", "DELETE FROM t"], ["sql", "--kind", "k", "k", "a", "SELECT 1"],
+            ["sql", "--merge", "SELECT 1", "k", "a", "SELECT 1"],
             ["sql", "--from", "backups", "k", "a", "SELECT 1"],
             ["sql", "--kind", "k", "--at", "2027-01-01", "SELECT 1"],
             ["actors", "export", "--states-only", "k", "a", "file"],

@@ -22,10 +22,12 @@ package struct BackedUpActor: Sendable {
         return ActorFilter.project(Payload(encoding: document), to: fields)
     }
 
-    /// Runs read-only SQL, or returns nil if the actor has no database.
+    /// Runs read-only SQL, or returns nil if the actor has no database and the SQL does not read its state.
     package func query(_ sql: String, at now: Timestamp) throws -> DatabaseDocuments.Result? {
         let database = try StoredDatabase(storage, of: address)
-        return database.isEmpty ? nil : try database.read(SQL(text: sql), at: now)
+        let row: ActorRow? = ActorRow.isNamed(in: sql) ? try ActorRow(actor, parking: nil) : nil
+        if database.isEmpty, row == nil { return nil }
+        return try database.read(SQL(text: sql), about: row, at: now)
     }
 
     package func databaseChunk(at offset: Int) throws -> DatabaseDocuments.Chunk {

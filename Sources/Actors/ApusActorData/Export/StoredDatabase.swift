@@ -15,18 +15,18 @@ package struct StoredDatabase {
 
     /// Runs a client's read-only SQL within the limits that protect a node.
     package func readIsolated(
-        _ sql: SQL, at now: Timestamp, isSimulated: Bool
+        _ sql: SQL, about actor: ActorRow?, at now: Timestamp, isSimulated: Bool
     ) throws -> DatabaseDocuments.Result {
         var limits = DatabaseLimits()
         if isSimulated { limits.statementTimeout = nil }
-        return try withDatabase(limits, at: now) { try $0.readIsolated(sql) }
+        return try withDatabase(limits, at: now) { try $0.readIsolated(sql, about: actor) }
     }
 
     /// Runs read-only SQL on the calling thread, without a time limit.
-    func read(_ sql: SQL, at now: Timestamp) throws -> DatabaseDocuments.Result {
+    func read(_ sql: SQL, about actor: ActorRow?, at now: Timestamp) throws -> DatabaseDocuments.Result {
         var limits = DatabaseLimits()
         limits.statementTimeout = nil
-        return try withDatabase(limits, at: now) { try $0.runScript(sql) }
+        return try withDatabase(limits, at: now) { try $0.runScript(sql, about: actor) }
     }
 
     /// Reads a chunk of the file. The chunk is empty if the earlier chunks belong to another version.

@@ -8,7 +8,9 @@ import Logging
 
 /// An operation that reads an actor's database in memory or in the state store, and returns JSON.
 protocol DatabaseExport: ReadOperation {
-    func read(_ database: LiveDatabase) throws -> [UInt8]
+    /// Whether the operation needs the table `apus_actor`.
+    var readsActorRow: Bool { get }
+    func read(_ database: LiveDatabase, about actor: ActorRow?) throws -> [UInt8]
     func read(_ database: StoredDatabase, _ context: ExportReads.Context) throws -> [UInt8]
 }
 
@@ -21,6 +23,7 @@ final class ExportReads {
     struct Context: Sendable {
         /// Identifies the period for which the actor has been hibernating.
         let version: String
+        let actor: ActorRow?
         let now: Timestamp
         let isSimulated: Bool
     }
@@ -38,20 +41,23 @@ final class ExportReads {
         if !versions.isEmpty { versions[actor] = nil }
     }
 
-    func serve(_ request: ShardRequest, _ export: any DatabaseExport, of described: DescribedActor) {
+    func serve(_ request: ShardRequest, _ export: any DatabaseExport, of described: DescribedActor) throws {
         if let actor = described.liveActor {
             let mustWait: Bool = actor.turnSite != nil || actor.run.deferTurnIfReplaying()
             if mustWait {
                 actor.slot.queue.putBack(request)
             } else {
-                actor.parts.database.read(export, request, actor)
+                let row: ActorRow? = export.readsActorRow ? ActorRow(actor) : nil
+                actor.parts.database.read(export, about: row, request, actor)
             }
             return
         }
         let id: ActorID = described.id
         let address: ActorAddress = described.address
         let storage: StoredItems = described.storage
-        let context = Context(version: version(of: id), now: described.now, isSimulated: isSimulated)
+        let row: ActorRow? = export.readsActorRow ? try ActorRow(described) : nil
+        let context = Context(
+            version: version(of: id), actor: row, now: described.now, isSimulated: isSimulated)
         readOffShard {
             Payload(try export.read(StoredDatabase(storage, of: address), context))
         } then: { [partition] result in
@@ -126,14 +132,18 @@ final class ExportReads {
 }
 
 extension ExportRows: DatabaseExport {
-    func read(_ database: LiveDatabase) throws -> [UInt8] {
-        try Self.encode(database.byteCount() == 0 ? nil : database.readIsolated(SQL(text: sql)))
+    var readsActorRow: Bool { ActorRow.isNamed(in: sql) }
+
+    func read(_ database: LiveDatabase, about actor: ActorRow?) throws -> [UInt8] {
+        if actor == nil, try database.byteCount() == 0 { return try Self.encode(nil) }
+        return try Self.encode(database.readIsolated(SQL(text: sql), about: actor))
     }
 
     func read(_ database: StoredDatabase, _ context: ExportReads.Context) throws -> [UInt8] {
-        guard !database.isEmpty else { return try Self.encode(nil) }
+        if context.actor == nil, database.isEmpty { return try Self.encode(nil) }
         return try Self.encode(
-            database.readIsolated(SQL(text: sql), at: context.now, isSimulated: context.isSimulated))
+            database.readIsolated(
+                SQL(text: sql), about: context.actor, at: context.now, isSimulated: context.isSimulated))
     }
 
     private static func encode(_ result: DatabaseDocuments.Result?) throws(ActorError) -> [UInt8] {
@@ -150,7 +160,9 @@ extension ExportDatabaseChunk: DatabaseExport {
         DatabaseDocuments.ChunkRequest(offset: offset, snapshot: true, version: version)
     }
 
-    func read(_ database: LiveDatabase) throws -> [UInt8] {
+    var readsActorRow: Bool { false }
+
+    func read(_ database: LiveDatabase, about actor: ActorRow?) throws -> [UInt8] {
         try DatabaseJSON.encode(chunk: database.piece(at: place))
     }
 

@@ -50,7 +50,7 @@ extension LiveActor {
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (reply, try destroyInstance(for: request, at: now))
             }
-        case .database(let use): parts.database.perform(use, request, self)
+        case .database(let use): parts.database.perform(use, about: .init(self, for: use), request, self)
         case .blob(let use): BlobService.perform(use, request, self)
         case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard handles all other operations itself.

@@ -219,9 +219,11 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         set { isTimedBySQL.store(newValue, ordering: .relaxed) }
     }
 
-    func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+    func readIsolated(
+        _ sql: SQL, about actor: ActorRow? = nil
+    ) throws(DatabaseError) -> DatabaseDocuments.Result {
         try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in
-            try database.readIsolated(sql)
+            try database.readIsolated(sql, about: actor)
         }
     }
 

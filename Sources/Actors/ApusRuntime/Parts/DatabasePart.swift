@@ -128,12 +128,16 @@ final class DatabasePart: ActorPart {
     // MARK: Requests from operators
 
     /// Performs a request in its own turn, which runs none of the actor's code.
-    func perform(_ use: DatabaseRequest, _ request: ShardRequest, _ host: any DatabaseHost) {
+    /// - Parameter actor: The content of the table `apus_actor`, if a read-only query needs it.
+    func perform(
+        _ use: DatabaseRequest, about actor: ActorRow? = nil, _ request: ShardRequest,
+        _ host: any DatabaseHost
+    ) {
         do {
             if try recoverIfInterrupted(before: request, host) { return }
             let threshold = stagingThreshold(host)
             let (response, turn) = try performTurn("a database request", host) {
-                let response = try respond(to: use, stagingOver: threshold, host)
+                let response = try respond(to: use, about: actor, stagingOver: threshold, host)
                 try ActorError.checkSize(response.json.count, "the result", limit: RecordedValue.bytesMax)
                 return (response, response.isChange ? TurnEffects() : nil)
             }
@@ -154,10 +158,15 @@ final class DatabasePart: ActorPart {
     }
 
     /// Performs a read of a report or an export in its own turn.
-    func read(_ export: any DatabaseExport, _ request: ShardRequest, _ host: any DatabaseHost) {
+    func read(
+        _ export: any DatabaseExport, about actor: ActorRow?, _ request: ShardRequest,
+        _ host: any DatabaseHost
+    ) {
         do {
             if try recoverIfInterrupted(before: request, host) { return }
-            let (json, _) = try performTurn("a database request", host) { (try export.read(connection), nil) }
+            let (json, _) = try performTurn("a database request", host) {
+                (try export.read(connection, about: actor), nil)
+            }
             host.replyToRead(request, with: .success(.document(Payload(json))))
         } catch { Self.reject(request, error, host) }
     }
@@ -183,7 +192,7 @@ final class DatabasePart: ActorPart {
     }
 
     private func respond(
-        to use: DatabaseRequest, stagingOver threshold: Int, _ host: any PartHost
+        to use: DatabaseRequest, about actor: ActorRow?, stagingOver threshold: Int, _ host: any PartHost
     ) throws -> Response {
         switch use.command {
         case .describe: return Response(json: try DatabaseJSON.encode(try connection.describe()))
@@ -195,7 +204,7 @@ final class DatabasePart: ActorPart {
             let query = try DatabaseJSON.query(use.document)
             let sql = SQL(text: query.sql, parameters: query.parameters ?? [])
             guard query.write ?? false else {
-                var result = try connection.readIsolated(sql)
+                var result = try connection.readIsolated(sql, about: actor)
                 if result.columns == nil { result = DatabaseDocuments.Result([]) }
                 return Response(json: DatabaseJSON.encode(result: result))
             }

@@ -224,7 +224,7 @@ extension Shard {
             let actor = try lookUp(request.request.target, in: partition)
             try partition.historyReads.reply(to: request, with: subject, of: actor)
         } else if case .read(let export as any DatabaseExport) = request.request.operation {
-            partition.exportReads.serve(
+            try partition.exportReads.serve(
                 request, export, of: try lookUp(request.request.target, in: partition))
         } else if case .read(let export as ExportContents) = request.request.operation {
             partition.exportReads.serve(

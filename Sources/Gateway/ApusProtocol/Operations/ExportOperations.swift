@@ -2,7 +2,8 @@ import ApusBase
 
 // The reads of a report or an export. They run none of the actor's code, and do not count as a use of it.
 
-/// Runs read-only SQL. The output is that of `DatabaseRequest.Command.query`, or `{}` without a database.
+/// Runs read-only SQL. The output is that of `DatabaseRequest.Command.query`, or `{}` if the actor has no
+/// database and the SQL does not name the table `apus_actor`.
 package struct ExportRows: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "export-rows", "POST /export/rows", "Run a SQL query without waking the actor",

@@ -249,8 +249,12 @@ package final class ActorDatabase: SQLPerformer {
 
     /// Runs SQL that was written for the `sqlite3` shell, and returns its rows and changes. After an error,
     /// roll the transaction back.
-    package func runScript(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+    /// - Parameter actor: The content of the table `apus_actor`. Close the database afterwards to drop it.
+    package func runScript(
+        _ sql: SQL, about actor: ActorRow? = nil
+    ) throws(DatabaseError) -> DatabaseDocuments.Result {
         try withConnection { (connection, access) throws(DatabaseError) in
+            try actor?.createTable(on: connection)
             var runner = ScriptRunner(on: connection, access: access, isMigration: false)
             let result: DatabaseDocuments.Result = try runner.run(sql)
             try runner.finish()
@@ -260,8 +264,10 @@ package final class ActorDatabase: SQLPerformer {
 
     /// Runs an untrusted read-only script on the committed content. The call returns at the statement timeout
     /// even if SQLite cannot be interrupted.
-    package func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
-        try IsolatedRead(of: try loadedPages()).run(
+    package func readIsolated(
+        _ sql: SQL, about actor: ActorRow? = nil
+    ) throws(DatabaseError) -> DatabaseDocuments.Result {
+        try IsolatedRead(of: try loadedPages(), about: actor).run(
             sql, limits: limits.forExternalRead, at: transactionContext)
     }
 

@@ -9,18 +9,23 @@ struct SQLCommand: NodeCommand {
         commandName: "sql", abstract: "Run SQL on one actor's database, or a query on many.",
         usage: """
             apus sql [--write] [--json | --csv] <kind> <key> ... <sql>
-            apus sql <filter> [--from <folder>] [--json | --csv] <sql>
+            apus sql <filter> [--from <folder>] [--merge <sql>] [--json | --csv] <sql>
             """,
         discussion: """
             apus sql agent a-1 "SELECT role, content FROM messages ORDER BY id DESC LIMIT 5"
 
             Omit the SQL to show the schema. Pass - to read a script from standard input. The SQL is \
             read-only unless you pass --write. A write is one transaction, which is durable when the \
-            command exits. The actor's code is not notified.
+            command exits. The actor's code is not notified. Read-only SQL can also use the table \
+            apus_actor, whose one row has the actor's key and state as JSON, and the status of its run.
 
-            With a filter, the command runs one read-only statement on each selected actor that has a \
-            database, and adds the columns actor_kind and actor_key. --json prints one row on each line. \
-            No actor is woken. If an actor fails, the command continues, and then exits with status 1.
+            With a filter, the command runs one read-only statement on each selected actor, and adds the \
+            columns actor_kind and actor_key. It skips actors without a database, unless the statement \
+            names apus_actor. --json prints one row on each line. No actor is woken. If an actor fails, the \
+            command continues, and then exits with status 1.
+
+            apus sql --kind invoice "SELECT key->>0 AS tenant, state->>'cents' AS cents FROM apus_actor" \
+            --merge "SELECT tenant, sum(cents) FROM rows GROUP BY tenant"
 
             In CSV output, text that a spreadsheet would run as a formula is prefixed with an \
             apostrophe. A negative number is not.
@@ -31,6 +36,12 @@ struct SQLCommand: NodeCommand {
 
     @Flag(help: "Allow the SQL to modify the database.")
     var write = false
+
+    @Option(
+        help: ArgumentHelp(
+            "With a filter, collect all rows in the table `rows`, and print the result of this query.",
+            valueName: "sql"))
+    var merge: String?
 
     @Flag(help: "Print comma-separated values.")
     var csv = false
@@ -54,6 +65,7 @@ struct SQLCommand: NodeCommand {
             guard !write else { throw ValidationError("--write needs one actor; it cannot take a filter") }
             return
         }
+        if merge != nil { throw ValidationError("--merge needs a filter, such as --kind KIND") }
         do throws(AddressError) {
             _ = try address
         } catch {
@@ -112,7 +124,7 @@ struct SQLCommand: NodeCommand {
 
     func run(on node: NodeConnection) async throws {
         if scanned.hasFilter {
-            let report = try SQLReport(statement: statement ?? "")
+            let report = try SQLReport(statement: statement ?? "", merge: merge)
             let scan: ActorScan = try await scanned.makeScan(on: node)
             Console.write(byteOrderMark)
             try await report.print(from: scan, as: reportFormat)

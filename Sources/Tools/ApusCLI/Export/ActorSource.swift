@@ -21,7 +21,7 @@ protocol ActorSource {
 protocol SelectedActor: Sendable {
     var address: ActorAddress { get }
     func description() throws -> Payload
-    /// Runs read-only SQL, or returns nil if the actor has no database.
+    /// Runs read-only SQL, or returns nil if the actor has no database and the SQL does not read its state.
     func query(_ sql: String) async throws -> DatabaseDocuments.Result?
     func databaseChunk(at place: DatabaseDocuments.ChunkRequest) async throws -> DatabaseDocuments.Chunk
     /// Returns the output of `ExportContents`.

@@ -38,6 +38,9 @@ struct QuotedNames: Sendable {
     /// The words that are text for every actor, with their quotes.
     var textWords: [String] { texts.map { String(decoding: statement[$0], as: UTF8.self) } }
 
+    /// SQL that compiles only if every word is a name, or nil if the statement has no such words.
+    var probeOfAllWords: String? { hasTexts ? probe(of: texts) : nil }
+
     /// Returns the words that have been text so far, but are names for this actor.
     func findNames(in actor: any SelectedActor) async throws -> [Place] {
         guard hasTexts else { return [] }

@@ -2,7 +2,7 @@ import ApusActorData
 import ApusBase
 import ApusProtocol
 
-/// Formats the rows of many actors as one result, whose first columns are each actor's kind and key.
+/// Formats a result whose rows arrive in batches.
 struct RowFormatter {
     enum Format {
         case table(Style)
@@ -10,36 +10,22 @@ struct RowFormatter {
         case jsonLines
     }
 
-    private static let addressColumns: [String] = ["actor_kind", "actor_key"]
     /// A table's widths depend on all of its rows, so a long result is printed as several tables.
     private static let tableRowsMax: Int = 1_000
 
     private let format: Format
-    /// The columns of the first result, as the statement names them and as they are printed.
-    private var columns: (selected: [String], printed: [String])?
+    /// The printed names of the columns.
+    private var columns: [String]?
     private var tableRows: [[SQLValue]] = []
-    private(set) var rowCount: Int = 0
 
     init(_ format: Format) { self.format = format }
 
-    /// Returns why the result does not fit under the earlier rows, or nil if it does.
-    func mismatch(of result: DatabaseDocuments.Result) -> String? {
-        let found: [String] = result.columns ?? []
-        guard let expected = columns?.selected, found != expected else { return nil }
-        return """
-            its columns are (\(found.joined(separator: ", "))), but those of earlier actors are \
-            (\(expected.joined(separator: ", "))); name the columns in the statement
-            """
-    }
-
-    /// Adds an actor's rows, and returns the text to print now.
-    mutating func add(_ result: DatabaseDocuments.Result, of address: ActorAddress) -> String {
+    /// Adds rows that have the same columns as all earlier rows, and returns the text to print now.
+    mutating func add(_ result: DatabaseDocuments.Result) -> String {
         let isFirst: Bool = columns == nil
-        let names: [String] = columns?.printed ?? Self.distinct(Self.addressColumns + (result.columns ?? []))
-        columns = (selected: result.columns ?? [], printed: names)
-        let prefix: [SQLValue] = [.text(address.kind.name), .text(address.key.description)]
-        let rows: [[SQLValue]] = (result.rows ?? []).map { prefix + $0 }
-        rowCount += rows.count
+        let names: [String] = columns ?? Self.distinct(result.columns ?? [])
+        columns = names
+        let rows: [[SQLValue]] = result.rows ?? []
         switch format {
         case .table:
             tableRows += rows
@@ -59,7 +45,7 @@ struct RowFormatter {
 
     /// Returns the text that `add` has held back.
     mutating func finish() -> String {
-        guard case .table(let style) = format, let names = columns?.printed, !tableRows.isEmpty else {
+        guard case .table(let style) = format, let names = columns, !tableRows.isEmpty else {
             return ""
         }
         let lines: [String] = DatabaseText.table(names, exchange(&tableRows, with: []), style)
@@ -67,12 +53,12 @@ struct RowFormatter {
     }
 
     /// Numbers repeated names, because a reader of JSON would keep only one of their values.
-    private static func distinct(_ names: [String]) -> [String] {
+    static func distinct(_ names: [String], comparedBy identity: (String) -> String = { $0 }) -> [String] {
         var used: Set<String> = []
         return names.map { name in
             var candidate: String = name
             var number: Int = 1
-            while !used.insert(candidate).inserted {
+            while !used.insert(identity(candidate)).inserted {
                 number += 1
                 candidate = "\(name)_\(number)"
             }

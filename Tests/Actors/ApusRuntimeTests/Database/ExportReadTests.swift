@@ -79,6 +79,28 @@ struct ExportReadTests {
             seen == ["database.refused", #"{"columns":["text"],"rows":[[2.0]]}"#, "{}", "actor.not_found"])
     }
 
+    @Test(
+        "A400: a query reads the key, state and run status, also without a database",
+        arguments: [true, false])
+    func queryReadsActorRow(isHibernated: Bool) async throws {
+        let harness = WorkflowHarness { _ in Logbooks() }
+        _ = try await harness.run(isHibernated ? .hibernatedAtEveryWait : .live) { node in
+            try await node.execute("INSERT INTO entry VALUES ('one')")
+            try await node.create("plain", "a")
+            _ = try await node.settle("plain", "a")
+            if isHibernated { try await node.waitForHibernation() }
+            let state = ExportRows(
+                sql: "SELECT json_extract(state, '$.wakeCount'), text FROM Apus_Actor, entry")
+            for _ in 0..<2 { #expect(try await node.read(state)["rows"]?.text == #"[[1,"one"]]"#) }
+            let run = ExportRows(sql: #"SELECT json_extract(key, '$[0]'), status FROM "apus_actor""#)
+            #expect(try await node.read(run, "plain")["rows"]?.text == #"[["a","sleeping"]]"#)
+            let write = ExportRows(sql: "UPDATE apus_actor SET state = '{}'")
+            #expect(try await node.errorCode("logbook", "a", .read(write)) == "database.refused")
+            #expect(try await node.read(ExportRows(sql: "SELECT 'apus_actor'"), "plain").text == "{}")
+            return true
+        }
+    }
+
     @Test("A400: the reads neither wake an actor nor postpone its expiry", arguments: [true, false])
     func readsDoNotWakeOrRenew(isHibernated: Bool) async throws {
         let harness = WorkflowHarness { _ in Logbooks { $0.retention = RetentionPolicy(idle: .days(30)) } }

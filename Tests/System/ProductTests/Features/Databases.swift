@@ -12,6 +12,8 @@ struct Databases: Feature {
         case read
         /// Reads the rows as a report does, without waking the actor.
         case report
+        /// Joins the rows with the table `apus_actor`, in a report or in an operator's query.
+        case joinActor(isReport: Bool)
     }
 
     private var rows: [Int] = []
@@ -24,7 +26,7 @@ struct Databases: Feature {
         let bytes = dice.pick([10, 5_000, 40_000])
         return dice.pick([
             .insert(id, bytes: bytes), .insert(id, bytes: 1), .insertAndThrow(id), .insertAsOperator(id),
-            .deleteMultiples(of: 3), .read, .report,
+            .deleteMultiples(of: 3), .read, .report, .joinActor(isReport: id.isMultiple(of: 2)),
         ])
     }
 
@@ -50,6 +52,16 @@ struct Databases: Feature {
             let found = response.body["rows"]?.array?.compactMap { $0.array?.first?.integer }
             try verify(
                 found == rows.sorted(), "acknowledged rows exist once", "\(response), expected \(rows)")
+        case .joinActor(let isReport):
+            guard actor.exists, !actor.isParked else { return }
+            let sql = "SELECT json_valid(key), json_type(state), (SELECT count(*) FROM entry) FROM apus_actor"
+            let route = isReport ? "export/rows" : "database/query"
+            let response = try await actor.world.send(
+                .POST, "/v2\(actor.path)/\(route)", #"{"sql":"\#(sql)"}"#)
+            let row = response.body["rows"]?.array?.first?.array ?? []
+            let isRight =
+                row.compactMap(\.integer) == [1, rows.count] && row.compactMap(\.string) == ["object"]
+            try verify(isRight, "SQL reads the actor's key and state", "\(response)")
         }
     }
 
@@ -62,7 +74,7 @@ struct Databases: Feature {
             throw ActorError("expected", "the action fails on purpose")
         case .deleteMultiples(let divisor):
             _ = try turn.db.execute("DELETE FROM entry WHERE id % \(divisor) = 0")
-        case .insertAsOperator, .read, .report: break
+        case .insertAsOperator, .read, .report, .joinActor: break
         }
     }
 }

@@ -18,6 +18,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     /// timeout error.
     private static let gracePeriod: Duration = .milliseconds(500)
 
+    private let actor: ActorRow?
     private let lock = NSLock()
     private let finishSignal = DispatchSemaphore(value: 0)
     private var pages: CapturedPages?
@@ -26,7 +27,10 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private let readMicros: Atomic<UInt64> = Atomic(0)
     private var outcome: Result<DatabaseDocuments.Result, DatabaseError>?
 
-    init(of pages: CapturedPages) { self.pages = pages }
+    init(of pages: CapturedPages, about actor: ActorRow? = nil) {
+        self.pages = pages
+        self.actor = actor
+    }
 
     func run(
         _ sql: SQL, limits: DatabaseLimits, at moment: TransactionContext
@@ -96,7 +100,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         let database = ActorDatabase(source: self, limits: limits)
         defer { database.close() }
         database.begin(.read, at: moment)
-        return Result { () throws(DatabaseError) in try database.runScript(sql) }
+        return Result { () throws(DatabaseError) in try database.runScript(sql, about: actor) }
     }
 
     func pageCount() throws -> UInt32 { try withPages { $0.pageCount } }

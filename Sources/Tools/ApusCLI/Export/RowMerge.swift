@@ -1,0 +1,46 @@
+import ApusBase
+import ApusStorage
+import ApusTransport
+
+/// Collects the rows of a report, and runs the statement of `--merge` over them.
+final class RowMerge {
+    private let statement: String
+    /// Nil until the first actor's result has provided the columns.
+    private var table: CollectedRows?
+
+    init(statement: String) { self.statement = statement }
+
+    /// Stores the rows of one actor. The first call also compiles the statement, so that a mistake ends the
+    /// report before it reads all actors.
+    func add(_ result: DatabaseDocuments.Result) throws(OperatorFailure) {
+        do throws(SQLiteError) {
+            if table == nil { table = try createTable(columns: result.columns ?? []) }
+            for row in result.rows ?? [] { try table?.insert(row) }
+        } catch {
+            throw Self.failure(error)
+        }
+    }
+
+    /// Passes the statement's rows to `body` in batches. Does nothing if no actor had a result.
+    func finish(_ body: (DatabaseDocuments.Result) -> Void) throws(OperatorFailure) {
+        do throws(SQLiteError) {
+            try table?.read(statement, body)
+        } catch {
+            throw Self.failure(error)
+        }
+    }
+
+    private func createTable(columns: [String]) throws(SQLiteError) -> CollectedRows {
+        // SQLite ignores the case of column names.
+        let table = try CollectedRows(columns: RowFormatter.distinct(columns) { $0.lowercased() })
+        try table.check(statement)
+        // SQLite would read a misspelled name in double quotes as text, whose sum is zero.
+        if let probe = QuotedNames(in: statement).probeOfAllWords { try table.check(probe) }
+        return table
+    }
+
+    private static func failure(_ error: SQLiteError) -> OperatorFailure {
+        let advice: String = error.isFull ? "; set TMPDIR to a folder with more free space" : ""
+        return .ended("--merge failed: \(error.message)\(advice)")
+    }
+}
