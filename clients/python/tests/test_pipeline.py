@@ -24,7 +24,7 @@ from apus._websocket import WebSocket
 def acceptance(websocket: WebSocket) -> bytes:
     server = wsproto.WSConnection(wsproto.ConnectionType.SERVER)
     server.receive_data(websocket.take_output())
-    return server.send(wsproto.events.AcceptConnection())
+    return server.send(wsproto.events.AcceptConnection(subprotocol="apus.v1.json"))
 
 
 def frame(first_byte: int, payload: bytes) -> bytes:
@@ -51,13 +51,14 @@ def test_messages_survive_any_fragmentation(seed: int) -> None:
         received += websocket.receive(stream[:count])
         stream = stream[count:]
     assert received == [message.decode() for message in messages]
-    assert websocket.take_output()[::6] == b"\x81" + b"\x8a" * len(messages)
+    # The greeting and one pong for each ping. A pong can come first, if its ping arrives with the handshake.
+    assert sorted(websocket.take_output()[::6]) == [0x81] + [0x8A] * len(messages)
 
 
 @pytest.mark.parametrize("data", [b"\x88\x00", b"\x82\x00", b"\x81\x80", b"\x81\x7f" + b"\xff" * 8])
 def test_an_unusable_frame_ends_the_connection(data: bytes) -> None:
     websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="")
-    with pytest.raises(ValueError, match="frame"):
+    with pytest.raises(ValueError, match=r"WebSocket|frame"):
         websocket.receive(acceptance(websocket) + data)
 
 
@@ -83,18 +84,15 @@ def test_each_request_of_a_batch_has_its_own_outcome(node: Node, monkeypatch: py
 
 def test_an_oversized_message_ends_the_connection() -> None:
     websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="")
-    with pytest.raises(ValueError, match="oversized"):
+    with pytest.raises(ValueError, match="exceeds limit"):
         websocket.receive(acceptance(websocket) + frame(0x01, b"a" * (3 << 20)))
 
 
-def test_a_worker_without_wsproto_uses_http(
-    node: Node, client: apus.Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(_pipeline, "HAS_WSPROTO", False)
-    task = uuid.uuid4().hex
-    with Relay(node.address) as relay, working(relay.url, task, lambda job, number: number):
-        assert begin(client, task, 1, steps=3, retries=0).result() == 1
-        assert not any(b"GET /connect" in data for data in relay.uploads)
+def test_the_greeting_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("DEBUG")
+    websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="secret")
+    websocket.receive(acceptance(websocket))
+    assert websocket.take_output() and "secret" not in caplog.text
 
 
 @pytest.mark.parametrize("fault", ["none", "rejected", "silent", "lost reply"])
@@ -129,6 +127,6 @@ def test_jobs_run_once_whatever_happens_to_the_websocket(
         assert begin(client, task, 2, steps=20, parallel=True, retries=0).result() == 2
         assert len(keys) == len(set(keys)) == 21
         if fault == "rejected":
-            assert caplog.text.count("rejected the WebSocket with status 400") == 1
+            assert caplog.text.count("rejected WebSocket connection: HTTP 400") == 1
         if fault == "none":
             assert sum(data.count(b"/job/") for data in relay.uploads) <= 2

@@ -1,4 +1,4 @@
-"""One suite for the three ways in which a request travels: blocking, the asyncio pool and asyncio `httpx`."""
+"""One suite for the four ways in which a request travels: blocking or asyncio, with or without `httpx`."""
 
 import asyncio
 import gzip
@@ -38,7 +38,7 @@ def without_proxies(monkeypatch: pytest.MonkeyPatch) -> None:
             monkeypatch.delenv(name)
 
 
-@pytest.fixture(params=["blocking", "pool", "httpx"])
+@pytest.fixture(params=["blocking", "blocking httpx", "pool", "httpx"])
 def connect(request: pytest.FixtureRequest) -> Iterator[Connect]:
     async def call(actor: apus.AsyncActor) -> Any:
         if request.param == "pool":
@@ -46,11 +46,15 @@ def connect(request: pytest.FixtureRequest) -> Iterator[Connect]:
         async with actor.call_stream("get") as values:
             return await anext(values)
 
+    def first_value(actor: apus.Actor) -> Any:
+        with actor.call_stream("get") as values:
+            return next(values)
+
     def connect(nodes: str | list[str], **options: Any) -> Callable[[], Any]:
         options = {"routing": False, "timeout": 120} | options
-        if request.param == "blocking":
+        if request.param.startswith("blocking"):
             actor = stack.enter_context(apus.Client(nodes, **options)).actor("box", "a")
-            return lambda: actor.call("get")
+            return lambda: actor.call("get") if request.param == "blocking" else first_value(actor)
         client = apus.AsyncClient(nodes, **options)
         return lambda: runner.run(call(client.actor("box", "a")))
 
@@ -109,6 +113,30 @@ def test_data_on_an_idle_connection_is_not_a_reply(fake: FakeNode, connect: Conn
     fake.requests[0].connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     fake.requests[0].wfile.write(stray)
     assert call() == 1
+
+
+@pytest.mark.parametrize("size", [1, 7, 1 << 20])
+def test_a_chunked_response_is_read_in_any_pieces(fake: FakeNode, connect: Connect, size: int) -> None:
+    text = "a" * (50 if size < 100 else 300_000)
+    chunks = [b'{"output":"', text.encode(), b'"}', b""]
+    data = b"HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+    data += b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks)
+
+    def respond(request: FakeHandler) -> None:
+        request.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for start in range(0, len(data), size):
+            keeping_open(data[start : start + size])(request)
+
+    fake.replies = [respond, client_port]
+    call = connect(fake.url)
+    assert call() == text
+    assert call() == fake.requests[0].client_address[1]
+
+
+def test_a_truncated_response_is_requested_again(fake: FakeNode, connect: Connect) -> None:
+    starts = [b"HTTP/1.1 200", response(200, b'{"output":22}')[:-2]]
+    fake.replies = [*[lambda request, start=start: request.wfile.write(start) for start in starts], ONE]
+    assert connect(fake.url)() == 1
 
 
 def test_errors_of_a_proxy_are_retried(fake: FakeNode, connect: Connect) -> None:

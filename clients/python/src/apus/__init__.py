@@ -4,6 +4,8 @@ Use `Client` in synchronous code and `AsyncClient` with asyncio. Both have the s
 `Worker` runs the handlers of remote steps.
 """
 
+from typing import TYPE_CHECKING
+
 from ._actor import AsyncActor
 from ._blobs import AsyncBlobs, AsyncBlobTransfers
 from ._blocking import Actor, Blobs, BlobTransfers, Client, Stream
@@ -27,7 +29,19 @@ from ._errors import (
 from ._job import AsyncJob, Job, JobCancelled, RetryAfter, Unretryable
 from ._slots import Slots
 from ._streams import AsyncStream
-from ._worker import Worker
+
+if TYPE_CHECKING:
+    from ._worker import Worker
+else:
+
+    def __getattr__(name: str) -> object:
+        """Only a program that runs a worker imports its libraries."""
+        if name != "Worker":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from ._worker import Worker
+
+        return Worker
+
 
 __all__ = [
     "AccessError",

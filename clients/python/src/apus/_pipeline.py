@@ -9,7 +9,6 @@ import asyncio
 import json
 import time
 import uuid
-from importlib.util import find_spec
 from typing import Any, NamedTuple, TypeAlias, cast
 
 from ._address import Address
@@ -22,11 +21,7 @@ from ._pool import READ_BUFFER_BYTES
 from ._proxies import port_of
 from ._session import FIRST_ATTEMPT_SECONDS, SMALL_BODY_BYTES, Session
 from ._transport import Transport
-
-# A program that has a copy of this package, instead of an installation, may have only `httpx`.
-HAS_WSPROTO: bool = find_spec("wsproto") is not None
-if HAS_WSPROTO:
-    from ._websocket import WebSocket
+from ._websocket import WebSocket
 
 # A later reply closes the connection, so that a slow link or one large input cannot delay the renewals.
 REPLY_SECONDS: float = 1
@@ -41,12 +36,10 @@ class Pipelines:
         self._session: Session = session
         self._by_url: dict[str, _Pipeline] = {}
         self._reported_urls: set[str] = set()
-        if not HAS_WSPROTO:
-            logger.info("the package wsproto is missing, so the worker uses HTTP, which is slower")
 
     async def fetch(self, actor: Address, operation: str, body: bytes) -> Frame | None:
         """Returns a reply with an `output`, or `None` if the request needs HTTP. Raises a lease's errors."""
-        if not HAS_WSPROTO or len(body) > SMALL_BODY_BYTES:
+        if len(body) > SMALL_BODY_BYTES:
             return None
         url = await self._session.route(actor, time.monotonic() + FIRST_ATTEMPT_SECONDS)
         pipeline = self._pipeline(url)

@@ -1,46 +1,36 @@
-"""A small HTTP/1.1 client for asyncio.
-
-`httpx` needs about ten times as much CPU for each request, and more with many open connections. It would
-limit a worker to about 100 jobs per second. `test_transports.py` keeps the transports alike.
-"""
+"""The asyncio transport."""
 
 import asyncio
 import select
 import ssl
 import time
-from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
 from typing import SupportsIndex
 
 import httpx
 
+from ._http import (
+    INVALID_RESPONSE,
+    PIECE_BYTES,
+    Connections,
+    Head,
+    read_chunk,
+    read_exactly,
+    read_head,
+    read_response,
+)
 from ._outgoing import Node, Outgoing
 from ._progress import Progress, ProgressTimeout, current_progress
 from ._proxies import port_of
 from ._sockets import AsyncBackend, setting
 from ._transport import ProcessLocal, Transport
 
-IDLE_CONNECTIONS_MAX: int = 256
-# Firewalls and load balancers can drop an idle connection silently.
-IDLE_SECONDS: float = 30
 # The extra time in which `httpx` reports a connect timeout, which proves that a request was not sent.
 CONNECT_REPORT_SECONDS: float = 0.05
 # Without a buffer, asyncio allocates this much for each read, which takes three more system calls with glibc.
 READ_BUFFER_BYTES: int = 256 << 10
-_NEEDED_HEADERS: tuple[bytes, ...] = (
-    b"content-type",
-    b"content-encoding",
-    b"retry-after",
-    b"x-keep-alive-ms",
-)
-_READ_ERRORS: tuple[type[Exception], ...] = (
-    OSError,
-    EOFError,
-    LookupError,
-    ValueError,
-    asyncio.LimitOverrunError,
-)
+_READ_ERRORS: tuple[type[Exception], ...] = (*INVALID_RESPONSE, OSError, asyncio.LimitOverrunError)
 
 
 class PooledTransport(Transport):
@@ -172,7 +162,6 @@ class _Connection:
     idle_since: float = 0
 
     def is_clean(self) -> bool:
-        """Whether nothing has arrived since the last response. Such data would be taken for the next one."""
         # `StreamReader` has no public way to look at its buffer.
         if self.writer.is_closing() or self.reader.at_eof() or vars(self.reader)["_buffer"]:
             return False
@@ -186,6 +175,9 @@ class _Connection:
         poller.register(socket, select.POLLIN)
         return not poller.poll(0)
 
+    def abort(self) -> None:
+        self.writer.transport.abort()
+
 
 class _Server:
     """The connections to one server."""
@@ -194,15 +186,12 @@ class _Server:
         self.is_direct: bool = is_direct
         self.adapter: httpx.AsyncHTTPTransport | None = None
         self._tls: ssl.SSLContext | None = tls
-        # The oldest connection is first.
-        self._idle: deque[_Connection] = deque()
-        self._open: set[_Connection] = set()
-        self._is_closed: bool = False
+        self._connections: Connections[_Connection] = Connections()
         self._read_buffer: memoryview = memoryview(bytearray(READ_BUFFER_BYTES))
 
     async def exchange(self, request: Outgoing, retired_at: float) -> httpx.Response:
         message = request.encoded()
-        connection = self._take(max(retired_at, time.monotonic() - IDLE_SECONDS))
+        connection = self._connections.take(retired_at)
         progress = Progress(request.seconds, request.deadline)
         is_reusable = False
         try:
@@ -211,46 +200,26 @@ class _Server:
                 connection.reader.progress = progress
                 progress.socket = connection.writer.get_extra_info("socket")
                 connection.writer.write(message)
-                head = await _read_head(connection.reader)
+                head = await read_head(connection.reader)
                 if request.is_stream and head.is_event_stream:
-                    events = _EventBody(connection, head, self._abort)
+                    events = _EventBody(connection, head, self._connections.abort)
                     # The body now owns the connection.
                     connection = None
                     return httpx.Response(head.status, headers=head.needed_headers, stream=events)
-                response, is_reusable = await _read_response(connection.reader, head)
+                response, is_reusable = await read_response(connection.reader, head)
                 return response
         except TimeoutError as error:
             raise (httpx.ReadTimeout if connection else httpx.ConnectTimeout)("timed out") from error
         except _READ_ERRORS as error:
             raise (httpx.ReadError if connection else httpx.ConnectError)(str(error)) from error
         finally:
-            if connection and is_reusable and len(self._idle) < IDLE_CONNECTIONS_MAX and not self._is_closed:
-                connection.idle_since = time.monotonic()
-                self._idle.append(connection)
-            elif connection:
-                self._abort(connection)
+            if connection:
+                self._connections.release(connection, is_reusable=is_reusable)
 
     async def close(self) -> None:
-        self._is_closed = True
-        self._idle.clear()
-        for connection in list(self._open):
-            self._abort(connection)
+        self._connections.close()
         if self.adapter:
             await self.adapter.aclose()
-
-    def _take(self, used_after: float) -> _Connection | None:
-        while self._idle and self._idle[0].idle_since < used_after:
-            self._abort(self._idle.popleft())
-        while self._idle:
-            connection = self._idle.pop()
-            if connection.is_clean():
-                return connection
-            self._abort(connection)
-        return None
-
-    def _abort(self, connection: _Connection) -> None:
-        connection.writer.transport.abort()
-        self._open.discard(connection)
 
     async def _connect(self, url: httpx.URL) -> _Connection:
         loop = asyncio.get_running_loop()
@@ -259,112 +228,29 @@ class _Server:
         transport, _ = await loop.create_connection(
             lambda: protocol, url.raw_host.decode(), port_of(url), ssl=self._tls
         )
-        connection = _Connection(reader, asyncio.StreamWriter(transport, protocol, reader, loop))
-        self._open.add(connection)
-        return connection
-
-
-@dataclass
-class _Head:
-    status: int
-    # The names and the values are in lower case.
-    headers: dict[bytes, bytes]
-    keeps_alive: bool
-
-    @property
-    def is_event_stream(self) -> bool:
-        return self.headers.get(b"content-type", b"").startswith(b"text/event-stream")
-
-    @property
-    def is_chunked(self) -> bool:
-        return b"chunked" in self.headers.get(b"transfer-encoding", b"")
-
-    @property
-    def needed_headers(self) -> dict[bytes, bytes]:
-        return {name: self.headers[name] for name in _NEEDED_HEADERS if name in self.headers}
+        writer = asyncio.StreamWriter(transport, protocol, reader, loop)
+        return self._connections.add(_Connection(reader, writer))
 
 
 class _EventBody(httpx.AsyncByteStream):
-    def __init__(self, connection: _Connection, head: _Head, abort: Callable[[_Connection], None]) -> None:
+    def __init__(self, connection: _Connection, head: Head, abort: Callable[[_Connection], None]) -> None:
         self._connection: _Connection = connection
-        self._head: _Head = head
+        self._head: Head = head
         self._abort: Callable[[_Connection], None] = abort
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         reader = self._connection.reader
         try:
             if self._head.is_chunked:
-                while chunk := await _read_chunk(reader):
+                while chunk := await read_chunk(reader):
                     yield chunk
             elif length := self._head.headers.get(b"content-length"):
-                yield await _read_exactly(reader, int(length))
+                yield await read_exactly(reader, int(length))
             else:
-                while chunk := await reader.read(1 << 16):
+                while chunk := await reader.read(PIECE_BYTES):
                     yield chunk
         except _READ_ERRORS as error:
             raise httpx.ReadError(str(error)) from error
 
     async def aclose(self) -> None:
         self._abort(self._connection)
-
-
-async def _read_head(reader: asyncio.StreamReader) -> _Head:
-    status = 100
-    while status < 200:
-        first, *lines = (await reader.readuntil(b"\r\n\r\n"))[:-4].lower().split(b"\r\n")
-        status = int(first.split()[1])
-    headers = {name: value.strip() for name, _, value in (line.partition(b":") for line in lines)}
-    keeps_alive = first.startswith(b"http/1.1") and b"close" not in headers.get(b"connection", b"")
-    return _Head(status, headers, keeps_alive)
-
-
-async def _read_response(reader: asyncio.StreamReader, head: _Head) -> tuple[httpx.Response, bool]:
-    """Returns the response, and whether the connection can carry another request."""
-    is_reusable = head.keeps_alive
-    if head.status in (204, 304):
-        body = b""
-    elif head.is_event_stream:
-        # The session rejects an unexpected stream, which may never end.
-        body, is_reusable = b"", False
-    elif head.is_chunked:
-        body = await _read_chunks(reader)
-    elif b"content-length" in head.headers:
-        body = await _read_exactly(reader, int(head.headers[b"content-length"]))
-    else:
-        body, is_reusable = await reader.read(), False
-    # `httpx` decompresses the body, in case a proxy has ignored `Accept-Encoding`.
-    response = httpx.Response(head.status, headers=head.needed_headers, content=body)
-    # A server can send 408 before it has seen the request, so another response may follow.
-    return response, is_reusable and head.status != 408
-
-
-async def _read_exactly(reader: asyncio.StreamReader, count: int) -> bytes:
-    """Needs less CPU for a large body than `readexactly`, which keeps growing and copying its buffer."""
-    if count < 0:
-        raise ValueError("the content length is negative")
-    pieces: list[bytes] = []
-    while count > 0:
-        piece = await reader.read(count)
-        if not piece:
-            raise EOFError("the connection closed before the end of the body")
-        pieces.append(piece)
-        count -= len(piece)
-    return b"".join(pieces)
-
-
-async def _read_chunk(reader: asyncio.StreamReader) -> bytes:
-    """Returns no bytes for the last chunk."""
-    size = int((await reader.readuntil(b"\r\n")).split(b";")[0], 16)
-    if size < 0:
-        raise ValueError("the chunk size is negative")
-    return (await reader.readexactly(size + 2))[:-2] if size else b""
-
-
-async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
-    chunks: list[bytes] = []
-    while chunk := await _read_chunk(reader):
-        chunks.append(chunk)
-    # Skip the trailers.
-    while await reader.readuntil(b"\r\n") != b"\r\n":
-        pass
-    return b"".join(chunks)

@@ -16,6 +16,7 @@ from ._blocking import complete
 from ._errors import ApusError
 from ._hosting import flush_native_output, flush_output, print_whole_lines, reset_sigterm_in_forks
 from ._job import Assignment, AsyncJob, Call, Handler, Job, JobCancelled, Outcome, failure
+from ._threads import Threads, Work
 
 # The time that a cancelled handler's process has to clean up before it is killed.
 KILL_AFTER_SECONDS: float = 5
@@ -51,7 +52,7 @@ def on_loop(handler: Handler, loop: asyncio.AbstractEventLoop) -> Runner:
     return start
 
 
-def in_thread(run: Blocking) -> Runner:
+def in_thread(run: Blocking, threads: Threads) -> Runner:
     def start(assignment: Assignment, call: Call, exited: Exited) -> Callable[[], object]:
         home, cancelled = asyncio.get_running_loop(), threading.Event()
         process = os.getpid()
@@ -63,8 +64,7 @@ def in_thread(run: Blocking) -> Runner:
                 raise JobCancelled
             return asyncio.run_coroutine_threadsafe(call(operation, members), home).result()
 
-        # A daemon thread cannot delay the exit of a worker that has released its job.
-        threading.Thread(target=lambda: exited(run(assignment, bridge, cancelled)), daemon=True).start()
+        threads.start(Work(lambda: run(assignment, bridge, cancelled), exited, cancelled))
         return cancelled.set
 
     return start
@@ -77,8 +77,9 @@ def directly(handler: Handler) -> Blocking:
 class Processes:
     """The processes of one task. Each runs one job at a time, and is reused unless its job was cancelled."""
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, threads: Threads) -> None:
         self._handler: Handler = handler
+        self._threads: Threads = threads
         self._idle: list[_Child] = []
         self._children: set[_Child] = set()
 
@@ -89,11 +90,11 @@ class Processes:
             child = self._take()
         except Exception as error:
             outcome = failure(error, "starting a handler's process")
-            yield in_thread(lambda *arguments: outcome)
+            yield in_thread(lambda *arguments: outcome, self._threads)
             return
         try:
             await child.wait_until_loaded()
-            yield in_thread(child.run)
+            yield in_thread(child.run, self._threads)
         finally:
             self._idle.append(child)
 

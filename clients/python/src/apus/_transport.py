@@ -10,15 +10,18 @@ import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator
+from contextlib import suppress
 from functools import cached_property
 from typing import Generic, TypeVar
 
+import httpcore
 import httpx
 
 from ._environment import without_strict_checks
-from ._outgoing import Outgoing
+from ._http import INVALID_RESPONSE, PIECE_BYTES, Connections, read_head, read_response
+from ._outgoing import Node, Outgoing
 from ._progress import Progress, current_progress
-from ._proxies import Proxies
+from ._proxies import Proxies, port_of
 from ._sockets import DeadlineBackend, pause, setting
 
 Key = TypeVar("Key")
@@ -27,6 +30,8 @@ Adapter = TypeVar("Adapter", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
 # Each awaited run and each stream occupies a connection, so a limit would block all other requests.
 _LIMITS: httpx.Limits = httpx.Limits(max_connections=None, max_keepalive_connections=64, keepalive_expiry=30)
+
+_READ_ERRORS: tuple[type[Exception], ...] = (*INVALID_RESPONSE, httpcore.ReadError)
 
 # Connections of a parent process. Their finalizers would unregister them from the parent's event loop.
 _inherited: list[object] = []
@@ -103,24 +108,28 @@ class Transport(ABC):
 
 
 class BlockingTransport(Transport):
+    """Reads each response completely. It leaves streams, downloads and forward proxies to `httpx`."""
+
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         super().__init__(tls)
+        self._backend: DeadlineBackend = DeadlineBackend(lambda: self._retired_at)
+        self._servers: ProcessLocal[bytes, _Server] = ProcessLocal()
         self._adapters: ProcessLocal[bytes, httpx.HTTPTransport] = ProcessLocal()
 
     async def open(self, request: Outgoing) -> httpx.Response:
-        adapters = self._adapters.entries
-        origin = request.node.origin
-        if origin not in adapters:
-            adapter = self._adapter(httpx.HTTPTransport, request.node.url)
-            # `httpx` has no parameter for this option of `httpcore`.
-            adapter._pool._network_backend = DeadlineBackend(lambda: self._retired_at)
-            adapters.setdefault(origin, adapter)
-        with setting(current_progress, Progress(request.seconds, request.deadline)):
-            return adapters[origin].handle_request(request.for_httpx(httpx.Timeout(request.seconds)))
+        server = self._server(request.node)
+        progress = Progress(request.seconds, request.deadline)
+        with setting(current_progress, progress):
+            if server.is_direct and not request.is_stream:
+                return await server.exchange(request, self._retired_at)
+            return self._httpx(request.node).handle_request(request.for_httpx(httpx.Timeout(request.seconds)))
 
     async def chunks(
         self, response: httpx.Response, silence: float, deadline: float
     ) -> AsyncGenerator[bytes, None]:
+        if response.is_stream_consumed:
+            yield response.content
+            return
         chunks = response.iter_bytes()
         while True:
             with setting(current_progress, Progress(silence, deadline)):
@@ -136,5 +145,99 @@ class BlockingTransport(Transport):
         pause(seconds)
 
     async def close(self) -> None:
+        for server in list(self._servers.entries.values()):
+            server.connections.close()
         for adapter in list(self._adapters.entries.values()):
             adapter.close()
+
+    def _server(self, node: Node) -> "_Server":
+        servers = self._servers.entries
+        if node.origin not in servers:
+            is_direct = self.proxies.choose(node.url) is None
+            servers.setdefault(
+                node.origin, _Server(self._backend, self.tls_for(node.url), is_direct=is_direct)
+            )
+        return servers[node.origin]
+
+    def _httpx(self, node: Node) -> httpx.HTTPTransport:
+        adapters = self._adapters.entries
+        if node.origin not in adapters:
+            adapter = self._adapter(httpx.HTTPTransport, node.url)
+            # `httpx` has no parameter for this option of `httpcore`.
+            adapter._pool._network_backend = self._backend
+            adapters.setdefault(node.origin, adapter)
+        return adapters[node.origin]
+
+
+class _Connection:
+    """A blocking socket with the interface of an asyncio reader. Its coroutines never suspend."""
+
+    def __init__(self, socket: httpcore.NetworkStream) -> None:
+        self.socket: httpcore.NetworkStream = socket
+        self.idle_since: float = 0
+        self._unread: bytearray = bytearray()
+
+    def is_clean(self) -> bool:
+        return not self._unread and not self.socket.get_extra_info("is_readable")
+
+    def abort(self) -> None:
+        self.socket.close()
+
+    async def read(self, count: int) -> bytes:
+        return self._take(count) or self.socket.read(min(count, PIECE_BYTES))
+
+    async def readuntil(self, separator: bytes) -> bytes:
+        while (position := self._unread.find(separator)) < 0:
+            if len(self._unread) > PIECE_BYTES:
+                raise ValueError("the head of the response is too large")
+            piece = self.socket.read(PIECE_BYTES)
+            if not piece:
+                raise EOFError("the connection closed before the end of the response")
+            self._unread += piece
+        return self._take(position + len(separator))
+
+    def _take(self, count: int) -> bytes:
+        piece = bytes(self._unread[:count])
+        del self._unread[:count]
+        return piece
+
+
+class _Server:
+    """The connections to one server."""
+
+    def __init__(self, backend: DeadlineBackend, tls: ssl.SSLContext | None, *, is_direct: bool) -> None:
+        self.is_direct: bool = is_direct
+        self.connections: Connections[_Connection] = Connections()
+        self._backend: DeadlineBackend = backend
+        self._tls: ssl.SSLContext | None = tls
+
+    async def exchange(self, request: Outgoing, retired_at: float) -> httpx.Response:
+        message = request.encoded()
+        connection = self.connections.take(retired_at) or self._connect(request.node.url)
+        is_reusable = False
+        try:
+            # A server can reject a large request, and close the connection before its end.
+            with suppress(httpcore.WriteError):
+                connection.socket.write(message)
+            response, is_reusable = await read_response(connection, await read_head(connection))
+            return response
+        except httpcore.WriteTimeout as error:
+            raise httpx.WriteTimeout("timed out") from error
+        except httpcore.ReadTimeout as error:
+            raise httpx.ReadTimeout("timed out") from error
+        except _READ_ERRORS as error:
+            raise httpx.ReadError(str(error)) from error
+        finally:
+            self.connections.release(connection, is_reusable=is_reusable)
+
+    def _connect(self, url: httpx.URL) -> _Connection:
+        host = url.raw_host.decode()
+        try:
+            socket = self._backend.connect_tcp(host, port_of(url))
+            if self._tls:
+                socket = socket.start_tls(self._tls, host)
+        except httpcore.ConnectTimeout as error:
+            raise httpx.ConnectTimeout("timed out") from error
+        except httpcore.ConnectError as error:
+            raise httpx.ConnectError(str(error)) from error
+        return self.connections.add(_Connection(socket))

@@ -1,12 +1,19 @@
-"""Converts between whole text messages and the bytes of a WebSocket, with `wsproto` and without I/O."""
+"""Converts between whole text messages and the bytes of a WebSocket, with `websockets` and without I/O."""
 
-from wsproto import ConnectionType, WSConnection, events
-from wsproto.utilities import ProtocolError
+import logging
+
+from websockets.client import ClientProtocol
+from websockets.frames import Frame, Opcode
+from websockets.typing import Subprotocol
+from websockets.uri import WebSocketURI
 
 from ._outgoing import Node
+from ._proxies import port_of
 
-SUBPROTOCOL: str = "apus.v1.json"
-MESSAGE_CHARACTERS_MAX: int = 2 << 20
+SUBPROTOCOL: Subprotocol = Subprotocol("apus.v1.json")
+MESSAGE_BYTES_MAX: int = 2 << 20
+# The library's own logger would print the greeting, which contains the token, at the debug level.
+_SILENT: logging.Logger = logging.Logger("apus.websocket", logging.CRITICAL)
 
 
 class WebSocket:
@@ -14,52 +21,40 @@ class WebSocket:
 
     def __init__(self, node: Node, greeting: str) -> None:
         self._greeting: str = greeting
-        self._connection: WSConnection = WSConnection(ConnectionType.CLIENT)
-        self._fragments: str = ""
-        handshake = events.Request(
-            host=node.host_header.decode(),
-            target=node.path_prefix.decode() + "/connect",
-            extra_headers=[(b"User-Agent", b"apus-client (Python)")],
-            subprotocols=[SUBPROTOCOL],
+        self._fragments: list[bytes | bytearray | memoryview] = []
+        path = node.path_prefix.decode() + "/connect"
+        uri = WebSocketURI(
+            node.url.scheme == "https", node.url.raw_host.decode(), port_of(node.url), path, ""
         )
-        self._output: list[bytes] = [self._connection.send(handshake)]
+        self._protocol: ClientProtocol = ClientProtocol(
+            uri, subprotocols=[SUBPROTOCOL], max_size=MESSAGE_BYTES_MAX, logger=_SILENT
+        )
+        handshake = self._protocol.connect()
+        handshake.headers["User-Agent"] = "apus-client (Python)"
+        self._protocol.send_request(handshake)
 
     def send(self, message: str) -> None:
-        self._output.append(self._connection.send(events.TextMessage(message)))
+        self._protocol.send_text(message.encode())
 
     def take_output(self) -> bytes:
-        output = b"".join(self._output)
-        self._output.clear()
-        return output
+        return b"".join(self._protocol.data_to_send())
 
     def receive(self, data: bytes) -> list[str]:
         """Returns the completed messages. Raises `ValueError` if the connection cannot continue."""
-        try:
-            self._connection.receive_data(data)
-            messages = [self._handle(event) for event in self._connection.events()]
-        except ProtocolError as error:
+        self._protocol.receive_data(data)
+        if error := self._protocol.handshake_exc or self._protocol.parser_exc:
             raise ValueError(f"the WebSocket has failed: {error}") from error
-        return [message for message in messages if message is not None]
-
-    def _handle(self, event: events.Event) -> str | None:
-        match event:
-            case events.TextMessage():
-                return self._add_fragment(event)
-            case events.AcceptConnection():
+        if self._protocol.close_rcvd:
+            raise ValueError("the server has closed the WebSocket")
+        messages: list[str] = []
+        for event in self._protocol.events_received():
+            if not isinstance(event, Frame):
                 self.send(self._greeting)
-            case events.Ping():
-                self._output.append(self._connection.send(event.response()))
-            case events.Pong():
-                pass
-            case events.RejectConnection():
-                raise ValueError(f"the server rejected the WebSocket with status {event.status_code}")
-            case _:
-                raise ValueError("the server has closed the WebSocket, or sent an unsupported frame")
-        return None
-
-    def _add_fragment(self, fragment: events.TextMessage) -> str | None:
-        message = self._fragments + fragment.data
-        if len(message) > MESSAGE_CHARACTERS_MAX:
-            raise ValueError("the server sent an oversized frame")
-        self._fragments = "" if fragment.message_finished else message
-        return message if fragment.message_finished else None
+            elif event.opcode is Opcode.BINARY:
+                raise ValueError("the server sent a binary frame")
+            elif event.opcode in (Opcode.TEXT, Opcode.CONT):
+                self._fragments.append(event.data)
+                if event.fin:
+                    messages.append(b"".join(self._fragments).decode())
+                    self._fragments.clear()
+        return messages

@@ -24,6 +24,7 @@ from ._runners import Processes, directly, in_thread, on_loop
 from ._session import Session
 from ._slots import Slots
 from ._task import Capacity, Link, Subscription
+from ._threads import Threads
 from .typed import Task
 
 # The types of a task. They are `Any` if the task is specified by its name.
@@ -59,15 +60,22 @@ class _Task:
     handler: Handler
     slots: Slots
     is_shared: bool
+    threads: Threads
     processes: Processes | None
 
     def capacity(self, loop: asyncio.AbstractEventLoop) -> Capacity:
         if self.processes:
             return Capacity(self.slots, 0, self.processes)
-        runner = on_loop(self.handler, loop) if self.handler.is_async else in_thread(directly(self.handler))
-        # An abandoned handler would still use the shared resource, or block the event loop.
-        abandoned_max = 0 if self.is_shared or self.handler.is_async else self.slots.count
-        return Capacity(self.slots, abandoned_max, runner)
+        # An abandoned handler would still block the event loop, or use the shared resource.
+        if self.handler.is_async:
+            return Capacity(self.slots, 0, on_loop(self.handler, loop))
+        abandoned_max = 0 if self.is_shared else self.slots.count
+        return Capacity(self.slots, abandoned_max, in_thread(directly(self.handler), self.threads))
+
+    def close(self) -> None:
+        self.threads.close()
+        if self.processes:
+            self.processes.close()
 
 
 class Worker:
@@ -134,7 +142,9 @@ class Worker:
                 raise ValueError("process=True needs a synchronous function at the top level of a module")
             if process and os.name != "posix":
                 raise ValueError("process=True is not available on Windows")
-            self._tasks[name] = _Task(handler, pool, pool is slots, Processes(handler) if process else None)
+            threads = Threads()
+            processes = Processes(handler, threads) if process else None
+            self._tasks[name] = _Task(handler, pool, pool is slots, threads, processes)
             return function
 
         return register
@@ -215,8 +225,8 @@ class Worker:
             for listener in listeners:
                 listener.cancel()
             await asyncio.gather(*listeners, return_exceptions=True)
-            for processes in filter(None, (task.processes for task in self._tasks.values())):
-                processes.close()
+            for registered in self._tasks.values():
+                registered.close()
             link.pipelines.close()
             await link.session.close()
         if link.stuck in ended:
