@@ -46,6 +46,8 @@ class ChartTests(Sandbox):
             "resources: {limit: {memory: 1Gi}}": "limit",
             "restore: {from: s3://b/p}": "from",
             "restore: {options: ['']}": "restore.options",
+            "restore: {options: [s3://b/p]}": "--hold.*--resume",
+            "restore: {options: [s3://b/p, --hold, --resume]}": "--hold.*--resume",
             "env: [{name: A, value: b}]": "env",
             "imagePullSecrets: [registry]": "imagePullSecrets",
             "args: shop serve": "args",
@@ -72,14 +74,14 @@ class ChartTests(Sandbox):
         self.assertIn({"name": "A", "value": '{"b":[1]}'}, found["node"]["env"])
 
     def test_numbers_and_text_reach_the_containers_unchanged(self) -> None:
-        words = """[2000000, 0.5, true, "a: 'b' \\"c\\" <d>"]"""
-        expected = ["2000000", "0.5", "true", """a: 'b' "c" <d>"""]
+        words = """[2000000, 0.5, true, "a: 'b' \\"c\\" <d>", "--hold"]"""
+        expected = ["2000000", "0.5", "true", """a: 'b' "c" <d>""", "--hold"]
         found = self.containers(
             f"{{args: {words}, initOptions: {words}, restore: {{options: {words}}}, env: {{A: 2000000}}}}"
         )
         self.assertEqual(found["node"]["args"], expected)
         self.assertEqual(found["prepare"]["args"], expected)
-        self.assertEqual(found["init"]["args"][1:5], expected)
+        self.assertEqual(found["init"]["args"][1:6], expected)
         self.assertIn({"name": "A", "value": "2000000"}, found["node"]["env"])
 
     def test_every_container_has_resources(self) -> None:

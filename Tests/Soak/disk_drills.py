@@ -167,7 +167,7 @@ def salvage_single_node(drill: Drill) -> None:
     expect_incomplete_salvage(drill, block=0, listed_as="lost")
     # The lost journal may have had changes that the backup lacks.
     expect_incomplete_salvage(drill, block=1, listed_as="stale")
-    drill.shell('apus salvage "$OLD" --data "$DATA" --backup "$DATA.backup" --accept-data-loss')
+    drill.shell('apus salvage "$OLD" --data "$DATA" --resume --backup "$DATA.backup" --accept-data-loss')
     verify_salvage(drill, counts)
 
 

@@ -95,7 +95,7 @@ class LifeCycle:
             empty.apus("backup", "create", "--to", backups)
         finally:
             empty.kill()
-        self.drill.shell('apus backup restore "$FROM" --data "$TO"', FROM=backups, TO=str(directory))
+        self.drill.shell('apus backup restore "$FROM" --data "$TO" --resume', FROM=backups, TO=str(directory))
 
     def start_single_node(self) -> None:
         first = self.drill.nodes[0]

@@ -199,7 +199,8 @@ class Maintenance:
         self.expect_no_page()
         # The removed node's directory is an outdated source, which must not affect a recovery.
         self.drill.kill_all()
-        self.drill.shell('apus cluster recover "$FOLDER"/node? --data "$DATA"', FOLDER=str(self.drill.folder))
+        command = 'apus cluster recover "$FOLDER"/node? --data "$DATA" --resume'
+        self.drill.shell(command, FOLDER=str(self.drill.folder))
 
 
 def main() -> int:

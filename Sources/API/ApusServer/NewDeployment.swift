@@ -23,7 +23,7 @@ enum NewDeployment {
                 """
                 this deployment is new, but \(destination.location) has backups of another one (cluster \
                 \(others.joined(separator: ", "))); if this node should have that data, stop it, and mount \
-                its volume at \(directory) or run `apus backup restore` with --cluster
+                its volume at \(directory) or run `apus backup restore` with --cluster and --resume
                 """)
         }
     }

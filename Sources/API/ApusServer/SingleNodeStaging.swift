@@ -17,7 +17,7 @@ package enum SingleNodeStaging {
                 throw OperatorFailure.ended(
                     """
                     its files are damaged, so data could be lost; stop the node, copy the readable data to a \
-                    new directory with `apus salvage`, and bootstrap the cluster there
+                    new directory with `apus salvage --resume`, and bootstrap the cluster there
                     """)
             }
             if let identity = try PartitionStore.storedIdentity(in: directory) {

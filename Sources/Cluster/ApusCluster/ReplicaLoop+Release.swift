@@ -67,7 +67,7 @@ extension ReplicaLoop {
             logger.critical(
                 """
                 a copy of a partition was set aside in \(path), because it may contain acknowledged data \
-                that the cluster lacks; read it with `apus salvage`, then remove it
+                that the cluster lacks; read it with `apus salvage --hold`, then remove it
                 """)
         } onFailure: { [logger] error in
             logger.error("cannot review the old copies of partitions: \(error)")

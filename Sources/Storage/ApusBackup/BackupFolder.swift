@@ -52,22 +52,11 @@ package struct BackupFolder: Sendable {
         return entries
     }
 
-    /// The newest readable backup with this `BackupManifest.writer`.
-    func newestBackup(of writer: String) async throws(OperatorFailure) -> SavedBackup? {
-        for name in try await backupNames().reversed() {
-            guard let manifest = try? await manifest(name), manifest.writer == writer else { continue }
-            return SavedBackup(name: name, manifest: manifest)
+    /// Returns the backups whose manifests are readable, oldest first.
+    func savedBackups() async throws(OperatorFailure) -> [SavedBackup] {
+        try await backups().compactMap { entry in
+            (try? entry.manifest.get()).map { SavedBackup(name: entry.name, manifest: $0) }
         }
-        return nil
-    }
-
-    /// Returns the name of a writer's first backup, even if it has expired. `newest` is its newest backup.
-    func firstBackupName(before newest: SavedBackup) async throws(OperatorFailure) -> String {
-        if let name = newest.manifest.firstBackup { return name }
-        let oldest: Entry? = try await backups().first {
-            (try? $0.manifest.get())?.writer == newest.manifest.writer
-        }
-        return oldest?.name ?? newest.name
     }
 
     /// Returns the folders with actor data that `--keep` never deletes, each with the way to remove it.

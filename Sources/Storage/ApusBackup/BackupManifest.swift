@@ -76,6 +76,10 @@ package struct BackupManifest: Codable, Sendable {
     package var timeline: String?
     /// The name of the writer's first backup in the folder, unless that is this one.
     package var firstBackup: String?
+    /// The ID that the nodes have recorded. It is nil if a node or the tool was of an earlier release.
+    var id: BackupID?
+    /// The IDs that lead to the deployment's earlier backups in the folder, which later nodes do not know.
+    var previousIDs: [BackupID]?
 
     /// The name by which operators select the deployment that wrote the backup: its timeline or, if that is
     /// unknown, its cluster ID.

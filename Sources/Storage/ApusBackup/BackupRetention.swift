@@ -38,6 +38,8 @@ package struct BackupRetention: Sendable {
         package var unlistedFileCount: Int = 0
         /// The own backups that show changes that the new one lacks. They are kept.
         package var divergentBackups: [String] = []
+        /// The backups with the deployment's name whose IDs it has not recorded. They are kept.
+        package var unrecordedBackups: [String] = []
     }
 
     /// The backup that a run has just saved.
@@ -52,22 +54,19 @@ package struct BackupRetention: Sendable {
     private static let temporaryFileGraceSeconds: TimeInterval = 4
 
     private let folder: BackupFolder
-    private let writer: String
+    var ownership: BackupOwnership
     /// The backup that must not expire. If nil, it is the writer's last backup by name.
     var newBackup: NewBackup?
-    /// The other writers whose backups count as the deployment's own.
-    var predecessors: [String] = []
-    /// The evidence of the deployment's data directories.
-    var lineages: [BackupLineage] = []
     /// The files that need no grace period if no backup lists them and they have not changed.
     var filesWithoutGrace: [String: StoredFile] = [:]
 
     init(in folder: BackupFolder, of writer: String) {
         self.folder = folder
-        self.writer = writer
+        ownership = BackupOwnership(writer: writer)
     }
 
     private var store: any BackupStore { folder.store }
+    private var writer: String { ownership.writer }
 
     /// Deletes the backups that `BackupExpiry` selects, and then the files that no remaining backup uses.
     /// Throws without deleting anything if any manifest is unreadable, or if the new backup has lost a file.
@@ -76,16 +75,17 @@ package struct BackupRetention: Sendable {
         let all: [SavedBackup] = try await readableBackups()
         let stored: [String: StoredFile] = try await store.list(PartitionArchive.directory)
         let newest: SavedBackup = try newestBackup(among: all, stored: stored)
-        let inherited: Set<String> = inheritedNames(among: all, by: newest.manifest)
-        let foreign: [SavedBackup] = all.filter { !isOwn($0, inherited: inherited) }
-        let candidates: [BackupExpiry.Candidate] = all.compactMap { backup in
-            let isEarlier: Bool = newBackup?.earlierNames.contains(backup.name) ?? true
-            guard isEarlier, backup.name != newest.name, isOwn(backup, inherited: inherited) else {
+        let relations: [String: BackupOwnership.Relation] = ownership.relations(of: all)
+        let earlier: [SavedBackup] = all.filter { backup in
+            backup.name != newest.name && (newBackup?.earlierNames.contains(backup.name) ?? true)
+        }
+        let candidates: [BackupExpiry.Candidate] = earlier.compactMap { backup in
+            guard let relation = relations[backup.name], relation == .own || relation == .takenOver else {
                 return nil
             }
             return BackupExpiry.Candidate(
                 backup: backup, isComplete: backup.isComplete(among: stored),
-                isTakenOver: inherited.contains(backup.name) || predecessors.contains(backup.manifest.writer))
+                isTakenOver: relation == .takenOver)
         }
         let expiry = BackupExpiry(of: candidates, before: newest, keeping: count)
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
@@ -97,7 +97,7 @@ package struct BackupRetention: Sendable {
         let unused: [String: StoredFile] = Self.files(
             among: stored, unusedBy: all.filter { !expiredNames.contains($0.name) })
         let released: Set<String> = Set(expiry.expired.flatMap(\.manifest.files))
-        let isShared: Bool = Self.hasTimeline(foreign)
+        let isShared: Bool = isShared(all)
         let deletable: [String: StoredFile] = unused.filter { name, file in
             let isAbandoned: Bool = Self.isPastGracePeriod(file) || filesWithoutGrace[name] == file
             return released.contains(name) || (isAbandoned && !isShared)
@@ -106,23 +106,23 @@ package struct BackupRetention: Sendable {
 
         var remainder = Remainder()
         remainder.divergentBackups = expiry.divergentNames
-        let inheritedWriters: [String] = all.filter { inherited.contains($0.name) }.map(\.manifest.writer)
-        remainder.inheritedWriters = Set(inheritedWriters).subtracting(foreign.map(\.manifest.writer))
-            .sorted()
+        remainder.unrecordedBackups = earlier.map(\.name).filter { relations[$0] == .unrecorded }
+        let foreign: [SavedBackup] = all.filter { relations[$0.name] == .other }
+        let takenOver: [String] = all.filter { relations[$0.name] == .takenOver }.map(\.manifest.writer)
+        remainder.inheritedWriters = Set(takenOver).subtracting(foreign.map(\.manifest.writer)).sorted()
         remainder.unlistedFileCount = unused.count - deletable.count
         remainder.endedWriters = await writers(of: foreign, endedBefore: newest)
         return remainder
     }
 
     /// Deletes the files that failed backups left over a day ago, so that they cannot fail the next backup by
-    /// filling the disk. Call it while the nodes are locked. `planned` describes the backup that follows.
+    /// filling the disk. Call it while the nodes are locked.
     ///
-    /// Does nothing if another timeline shares the folder. Throws if any manifest is unreadable.
-    func deleteAbandonedFiles(before planned: BackupManifest) async throws {
+    /// Does nothing if another deployment shares the folder. Throws if any manifest is unreadable.
+    func deleteAbandonedFiles() async throws {
         let stored: [String: StoredFile] = try await store.list(PartitionArchive.directory)
         let all: [SavedBackup] = try await readableBackups()
-        let inherited: Set<String> = inheritedNames(among: all, by: planned)
-        guard !Self.hasTimeline(all.filter { !isOwn($0, inherited: inherited) }) else { return }
+        guard !isShared(all) else { return }
         try await delete(Self.files(among: stored, unusedBy: all).filter { Self.isPastGracePeriod($0.value) })
     }
 
@@ -137,17 +137,13 @@ package struct BackupRetention: Sendable {
         return newest
     }
 
-    private func inheritedNames(among all: [SavedBackup], by current: BackupManifest) -> Set<String> {
-        Set(lineages.flatMap { $0.inheritedBackups(among: all, by: current) })
-    }
-
-    private func isOwn(_ backup: SavedBackup, inherited: Set<String>) -> Bool {
-        backup.manifest.writer == writer || predecessors.contains(backup.manifest.writer)
-            || inherited.contains(backup.name)
-    }
-
-    private static func hasTimeline(_ backups: [SavedBackup]) -> Bool {
-        backups.contains { $0.manifest.timeline != nil }
+    /// Whether another deployment may be writing to the folder.
+    private func isShared(_ backups: [SavedBackup]) -> Bool {
+        let relations: [String: BackupOwnership.Relation] = ownership.relations(of: backups)
+        return backups.contains { backup in
+            let relation: BackupOwnership.Relation? = relations[backup.name]
+            return backup.manifest.timeline != nil && (relation == .other || relation == .unrecorded)
+        }
     }
 
     private func readableBackups() async throws(OperatorFailure) -> [SavedBackup] {
@@ -209,9 +205,9 @@ package struct BackupRetention: Sendable {
                 && ageSeconds > Self.temporaryFileGraceSeconds
         }
         // The backup is already complete, and the next backup repeats a failed read or deletion.
-        guard !abandoned.isEmpty, let entries = try? await folder.backups() else { return }
-        let timelines: [String] = entries.compactMap { try? $0.manifest.get().timeline }
-        guard timelines.allSatisfy({ $0 == writer }) else { return }
+        guard !abandoned.isEmpty, let backups = try? await folder.savedBackups() else { return }
+        let timelines: [String] = backups.compactMap(\.manifest.timeline)
+        guard timelines.allSatisfy({ $0 == writer }), !isShared(backups) else { return }
         for name in abandoned.keys {
             try? await store.delete(folder.archive.path(of: name))
         }

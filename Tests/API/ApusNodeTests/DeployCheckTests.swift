@@ -92,7 +92,7 @@ struct DeployCheckTests {
         let mask = umask(0o077)
         for arguments in [
             ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],
-            ["restore", backups, "--data", copy],
+            ["restore", backups, "--data", copy, "--resume"],
         ] {
             var command = try OperatorCommand.parseAsRoot(["backup"] + arguments) as? any AsyncParsableCommand
             try await command?.run()

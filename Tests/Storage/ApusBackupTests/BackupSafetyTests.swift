@@ -42,7 +42,7 @@ final class BackupSafetyTests {
 
     private func restore(to name: String, _ options: String...) async throws {
         try await BackupCommand.Restore.parse(
-            [folder.path, "--data", "\(scratchDirectory)/\(name)"] + options
+            [folder.path, "--data", "\(scratchDirectory)/\(name)", "--resume"] + options
         ).run()
     }
 

@@ -95,7 +95,8 @@ final class BackupStorageTests {
 
     private func restoredCount(_ arguments: [String]) async throws -> Int {
         let name = UUID().uuidString
-        try await runCommand(["backup", "restore"] + arguments + ["--data", "\(scratchDirectory)/\(name)"])
+        try await runCommand(
+            ["backup", "restore", "--resume"] + arguments + ["--data", "\(scratchDirectory)/\(name)"])
         return try await withNode(name) { try await $1.archivist("a").count() }
     }
 

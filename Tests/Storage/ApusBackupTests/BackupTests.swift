@@ -78,7 +78,7 @@ struct BackupTests {
     }
 
     private static func restore(_ folder: BackupFolder, _ name: String, to data: String) async throws {
-        try await folder.restorePoint(at: name, of: nil).restore(into: data)
+        try await folder.restorePoint(at: name, of: nil).restore(into: data, .resume)
     }
 
     #if SYSTEM_TIER

@@ -363,58 +363,53 @@ final class CompleteWorkTests {
         #expect(!gaps.isEmpty && gaps.allSatisfy { $0.contains("is omitted") })
     }
 
-    @Test("D311: an upgraded directory inherits its backups, and a restored copy fails instead")
-    func onlyUpgradedDirectoryInherits() async throws {
-        var old: String = ""
+    @Test("D311: the backups of release 0.8 expire only if the job names their cluster")
+    func backupsWithoutTimelineNeedPredecessor() async throws {
         try await withNode { () async throws in
             try await create("ward/a")
-            old = try await BackupRun(from: connection, to: folder, rate: nil).run().name
-        }
-        // Leave the files as release 0.8 does.
-        var manifest: BackupManifest = try await folder.manifest(old)
-        manifest.timeline = nil
-        try await folder.store.write(Array(JSONEncoder().encode(manifest)), to: old + ".json")
-        let seconds: Int = try #require(SavedBackup(name: old, manifest: manifest).seconds)
-        try Data("\(seconds)".utf8).write(to: URL(filePath: directory + "/data/backup-time"))
-        try FileManager.default.removeItem(atPath: directory + "/data/backup-lineage")
-        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/copy")
-        try await withNode("copy") { () async throws in
-            for _ in 0..<2 { #expect(try await !backUp(keeping: 1)) }
-        }
-        let names: [String] = try await folder.backupNames()
-        try #require(names.count == 2 && names[0] == old)
-        try await folder.store.delete(names[1] + ".json")
-        try await withNode { () async throws in
-            #expect(try await backUp(keeping: 2))
+            let old: String = try await BackupRun(from: connection, to: folder, rate: nil).run().name
+            var manifest: BackupManifest = try await folder.manifest(old)
+            manifest.timeline = nil
+            manifest.id = nil
+            try await folder.store.write(Array(JSONEncoder().encode(manifest)), to: old + ".json")
+            #expect(try await !backUp(keeping: 1))
             #expect(try await folder.backupNames().first == old)
-            #expect(try await backUp(keeping: 2))
-            #expect(try await !folder.backupNames().contains(old))
+            let job: [String] = ["backup", "create", "--to", folder.path, "--keep", "1"]
+            #expect(try await succeeds(job + ["--predecessor", manifest.cluster]))
+            #expect(try await folder.backupNames().count == 1)
         }
     }
 
-    @Test("D311: a lineage covers only the backups that its directory can have written")
-    func lineageCoversOnlyProvenBackups() throws {
-        let golden: String = """
-            {"adoption":{"at":1798761660,"timeline":"c.1"},\
-            "upgrade":{"existsSince":1798761610,"lastBackupAt":1798761641}}
-            """
-        let lineage = try JSONDecoder().decode(BackupLineage.self, from: Data(golden.utf8))
-        func backup(_ time: String, at position: UInt64, of timeline: String? = nil) -> SavedBackup {
-            let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
-            let manifest = BackupManifest(
-                release: "", cluster: "c", partitions: 1, seed: "", parts: [part], timeline: timeline)
-            return SavedBackup(name: "2027-01-01T00-\(time)Z", manifest: manifest)
+    @Test("D314: the job of a cloned directory deletes no backup from after the copy")
+    func cloneKeepsBackupsOfOriginal() async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            #expect(try await backUp(keeping: 1))
         }
-        let own: [SavedBackup] = [
-            backup("00-20", at: 2), backup("00-40", at: 3), backup("00-55", at: 4, of: "c.1"),
-        ]
-        let others: [SavedBackup] = [
-            backup("00-05", at: 1), backup("00-30", at: 7), backup("00-50", at: 3),
-            backup("01-10", at: 4, of: "c.1"),
-        ]
-        let all: [SavedBackup] = (own + others).sorted { $0.name < $1.name }
-        let current: BackupManifest = backup("02-00", at: 9, of: "c.2").manifest
-        #expect(lineage.inheritedBackups(among: all, by: current).sorted() == own.map(\.name))
-        #expect(lineage.inheritedBackups(among: others, by: current) == [])
+        try FileManager.default.copyItem(atPath: directory + "/data", toPath: directory + "/clone")
+        try await withNode { () async throws in #expect(try await backUp(keeping: 1)) }
+        let original: String = try await folder.backupName(at: nil)
+        try await withNode("clone") { () async throws in
+            // Longer logs make the original's backup look like an ancestor.
+            try await create("ward/b")
+            for _ in 0..<2 { #expect(try await !backUp(keeping: 1)) }
+        }
+        let names: [String] = try await folder.backupNames()
+        #expect(names.count == 2 && names.first == original)
+    }
+
+    @Test("D314: a node without the IDs takes the backups over with one --predecessor")
+    func replacedNodesTakeBackupsOver() async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            for _ in 0..<2 { #expect(try await backUp(keeping: 3)) }
+            let timeline: String = try await folder.manifest(folder.backupName(at: nil)).writer
+            try FileManager.default.removeItem(atPath: directory + "/data/backup-lineage")
+            #expect(try await !backUp(keeping: 9))
+            let job: [String] = ["backup", "create", "--to", folder.path, "--keep", "9"]
+            #expect(try await succeeds(job + ["--predecessor", timeline]))
+            #expect(try await backUp(keeping: 1))
+            #expect(try await folder.backupNames().count == 1)
+        }
     }
 }

@@ -143,7 +143,7 @@ private final class ShippingNode {
 
     private func timesInShares(of point: RestorePoint) async throws -> [[UInt64]] {
         let data: String = directory + "/share"
-        let plan: RestorePlan = try await point.plan(shareCount: 2, withHold: false, scratch: data).plan
+        let plan: RestorePlan = try await point.plan(shareCount: 2, .resume, scratch: data).plan
         var times: [[UInt64]] = []
         for index in 0..<2 {
             try await plan.stage(try #require(plan.share(index + 1)), from: folder, into: data)

@@ -105,7 +105,7 @@ final class ErasureTests {
         #expect(try await backUp() == ["STAYS"])
         try await node.stop()
 
-        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/restored")
+        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/restored", .resume)
         let restored = try await startNode("restored")
         let error = await #expect(throws: ActorError.self) {
             try await self.fill(deleted[1], with: "ERASED", rows: 1, on: restored)

@@ -26,7 +26,7 @@ final class FileModeTests {
             try await client.note("a").write("secret")
             #expect(try exposedPaths(in: "data") == [])
         }
-        try await folder.restorePoint(at: nil, of: nil).restore(into: scratch + "/restored")
+        try await folder.restorePoint(at: nil, of: nil).restore(into: scratch + "/restored", .resume)
         #expect(try exposedPaths(in: "restored") == [])
         try await Notebook.serve(scratch + "/restored") { (client) async throws in
             #expect(try await client.note("a").read() == "secret")

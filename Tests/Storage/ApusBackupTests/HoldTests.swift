@@ -217,20 +217,20 @@ final class HoldTests {
     }
 
     #if SYSTEM_TIER
-    @Test("D310: a backup and a salvage of a held deployment are on hold too", .systemTier)
+    @Test("D310: the work of a held deployment survives a backup and a salvage", .systemTier)
     func holdSurvivesBackupAndSalvage() async throws {
         try await backUpPendingWork()
-        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/first", withHold: true)
+        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/first", .hold)
         var node = try await start("first")
         let second = BackupFolder(path: directory + "/second-backups")
         _ = try await BackupRun(from: connection(to: node), to: second, rate: nil).run()
         await node.simulateCrash()
-        let report = try await second.restorePoint(at: nil, of: nil).restore(into: directory + "/second")
-        #expect(report.isOnHold)
+        try await second.restorePoint(at: nil, of: nil).restore(into: directory + "/second", .hold)
         #expect(try DirectoryDiagnosis(of: directory + "/second").lines.joined().contains("--hold"))
         try await start("second").stop()
         #expect(try DirectoryDiagnosis(of: directory + "/second").lines.joined().contains("--hold"))
-        try await SalvageCommand.parse([directory + "/second", "--data", directory + "/third"]).run()
+        try await SalvageCommand.parse([directory + "/second", "--data", directory + "/third", "--hold"])
+            .run()
 
         node = try await start("third")
         try await expectNoWork(on: node)

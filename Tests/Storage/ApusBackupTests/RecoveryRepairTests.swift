@@ -87,7 +87,7 @@ struct RecoveryRepairTests {
         for await _ in starts {}
         await node.backup?.flush(within: .seconds(60))
         let point: RestorePoint? = try await folder.restorePoint(at: nil, of: nil)
-        _ = try await #require(point).restore(into: directory + "/second")
+        _ = try await #require(point).restore(into: directory + "/second", .resume)
         working.cancel()
         try await working.value
         await client.close()

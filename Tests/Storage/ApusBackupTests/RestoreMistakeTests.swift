@@ -30,7 +30,8 @@ final class RestoreMistakeTests {
     }
 
     private func restore(_ arguments: [String]) async throws {
-        try await BackupCommand.Restore.parse(arguments + ["--data", data]).run()
+        let choice: [String] = arguments.contains("--share") ? [] : ["--resume"]
+        try await BackupCommand.Restore.parse(arguments + choice + ["--data", data]).run()
     }
 
     private func diagnosis() throws -> String {

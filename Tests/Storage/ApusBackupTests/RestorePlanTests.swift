@@ -44,7 +44,7 @@ struct RestorePlanTests {
     func sharesFollowPlan() async throws {
         let (history, point) = try await backedUp()
         let data: String = history.directory + "/share"
-        let plan: RestorePlan = try await point.plan(shareCount: 3, withHold: true, scratch: data).plan
+        let plan: RestorePlan = try await point.plan(shareCount: 3, .hold, scratch: data).plan
         let planned: [[UInt64]] = history.model
         history.advance(seconds: 1)
         try await history.write(0)
@@ -78,7 +78,7 @@ struct RestorePlanTests {
     func shareNamesMissingKey() async throws {
         let (history, point) = try await backedUp()
         let data: String = history.directory + "/share"
-        let plan: RestorePlan = try await point.plan(shareCount: 2, withHold: false, scratch: data).plan
+        let plan: RestorePlan = try await point.plan(shareCount: 2, .resume, scratch: data).plan
         let share: RestoreShare = try #require(plan.share(1))
         let encrypted = MemoryBackupStore()
         func withKey(_ byte: UInt8) throws -> EncryptedStore {
@@ -103,7 +103,7 @@ struct RestorePlanTests {
     func plannedDirectoryNamesShares() async throws {
         let (history, point) = try await backedUp()
         let data: String = history.directory + "/share"
-        _ = try await point.plan(shareCount: 2, withHold: false, scratch: data)
+        _ = try await point.plan(shareCount: 2, .resume, scratch: data)
         let error = #expect(throws: StoreError.self) { try StagedBackup(directory: data).origin() }
         #expect("\(error as Any)".contains("--share"))
     }
@@ -112,7 +112,7 @@ struct RestorePlanTests {
     func changedBackupIsRejected() async throws {
         let (history, point) = try await backedUp()
         let data: String = history.directory + "/share"
-        let plan: RestorePlan = try await point.plan(shareCount: 2, withHold: false, scratch: data).plan
+        let plan: RestorePlan = try await point.plan(shareCount: 2, .resume, scratch: data).plan
         for name in history.folder.names where name.hasSuffix(".log") { history.folder.delete(name) }
         let share: RestoreShare = try #require(plan.share(1))
         await #expect(throws: OperatorFailure.self) {

@@ -10,7 +10,7 @@ import Testing
 @Suite("The salvage command", .timeLimit(.minutes(5)))
 struct SalvageCommandTests {
     private func run(_ arguments: String...) async throws {
-        let parsed = try OperatorCommand.parseAsRoot(arguments)
+        let parsed = try OperatorCommand.parseAsRoot(arguments + ["--resume"])
         var command = try #require(parsed as? any AsyncParsableCommand)
         try await command.run()
     }

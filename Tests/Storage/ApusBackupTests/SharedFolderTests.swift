@@ -62,7 +62,7 @@ final class SharedFolderTests {
         let production = try await start("production")
         try await production.write("real")
         let first = try await backUp(production)
-        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/staging")
+        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/staging", .resume)
         let staging = try await start("staging")
         try await staging.write("test data")
         return (production, staging, first)

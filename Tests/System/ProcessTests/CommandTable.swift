@@ -42,7 +42,7 @@ extension CommandRow {
     ]
 
     static let otherOfflineReports: [CommandRow] = [
-        .init("backup restore", "$SITE/backups --data planned --plan $SITE/plan --shares 2"),
+        .init("backup restore", "$SITE/backups --data planned --plan $SITE/plan --shares 2 --resume"),
         .init("backup restore", "$SITE/backups --data $SITE/share --plan $SITE/plan --share 1"),
         .init("doctor", "$SITE/share"), .init("doctor", "$SITE/data"), .init("cluster recover", "$SITE/data"),
     ]
@@ -116,10 +116,10 @@ extension CommandRow {
     static let offline: [CommandRow] = [
         .init("", "--help"), .init("new", "project --apus https://example.com/apus.git", writesFiles: true),
         .init("backup list", "$SITE/backups"), .init("backup verify", "$SITE/backups", writesFiles: true),
-        .init("backup restore", "$SITE/backups --data restored", writesFiles: true),
+        .init("backup restore", "$SITE/backups --data restored --resume", writesFiles: true),
         .init("sql", "--from $SITE/backups --kind library 'SELECT 1'", writesFiles: true),
         .init("doctor", "$SITE/single", writesFiles: true),
-        .init("salvage", "$SITE/single --data salvaged", writesFiles: true),
-        .init("cluster recover", "$SITE/data --data recovered", writesFiles: true),
+        .init("salvage", "$SITE/single --data salvaged --resume", writesFiles: true),
+        .init("cluster recover", "$SITE/data --data recovered --hold", writesFiles: true),
     ]
 }

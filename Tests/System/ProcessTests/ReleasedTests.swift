@@ -31,7 +31,7 @@ extension ProcessTests {
                         try await fixture.startNode(try Self.meshOptions(), data: data)
                     } else {
                         try await Self.run(
-                            "apus", ["cluster", "recover", data, "--data", fixture.dataDirectory])
+                            "apus", ["cluster", "recover", data, "--data", fixture.dataDirectory, "--resume"])
                         try await Self.bootstrapCluster(in: fixture)
                         environment["BASELINE_RECOVERED"] = "1"
                     }
@@ -103,7 +103,9 @@ extension ProcessTests {
             _ backup: String, _ options: [String] = [], in fixture: ProcessFixture
         ) async throws {
             let source = "\(fixture.directory)/\(backup)"
-            try await run("apus", ["backup", "restore", source, "--data", fixture.dataDirectory] + options)
+            let command: [String] = ["backup", "restore", source, "--data", fixture.dataDirectory]
+            let choice: [String] = options.contains("--share") ? [] : ["--resume"]
+            try await run("apus", command + choice + options)
         }
 
         /// Starts the fixture's node, and makes it a cluster with the data that is staged in its directory.

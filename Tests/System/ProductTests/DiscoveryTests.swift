@@ -63,7 +63,7 @@ struct DiscoveryTests {
             try await populate()
             await cluster.crash(cluster.nodes)
             let directory = single.newPath()
-            let arguments = ["cluster", "recover"] + cluster.directories + ["--data", directory]
+            let arguments = ["cluster", "recover", "--resume"] + cluster.directories + ["--data", directory]
             var recover = try #require(
                 try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
             try await recover.run()

@@ -105,7 +105,7 @@ struct LostWriteTests {
         /// Returns the new directory. It fails if any data is lost.
         func salvage(_ directory: String) async throws -> String {
             let target: String = deployment.newPath()
-            let parsed = try OperatorCommand.parseAsRoot(["salvage", directory, "--data", target])
+            let parsed = try OperatorCommand.parseAsRoot(["salvage", directory, "--data", target, "--resume"])
             var command = try #require(parsed as? any AsyncParsableCommand)
             try await command.run()
             return target
@@ -183,7 +183,7 @@ struct LostWriteTests {
             #expect(omissions.contains { $0.contains(folder + copy) }, "\(omissions)")
             let warnings: [String] = report.warnings
             let mentions: [String] = (omissions + warnings).filter { $0.contains(folder + copy) }
-            #expect(mentions.count == 1 && mentions[0].contains("`apus salvage`"), "\(mentions)")
+            #expect(mentions.count == 1 && mentions[0].contains("`apus salvage --hold`"), "\(mentions)")
             #expect(warnings.contains { $0.hasPrefix(outdated) })
         } catch { Issue.record(error) }
         await deployment.remove()

@@ -109,7 +109,7 @@ struct RecoveryTests {
     }
 
     private func recover(_ arguments: [String]) async throws {
-        let parsed = try OperatorCommand.parseAsRoot(["cluster", "recover"] + arguments)
+        let parsed = try OperatorCommand.parseAsRoot(["cluster", "recover", "--resume"] + arguments)
         var command = try #require(parsed as? any AsyncParsableCommand)
         try await command.run()
     }

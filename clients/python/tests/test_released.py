@@ -53,20 +53,11 @@ def test_an_export_has_everything_that_the_release_exported(folder: Path) -> Non
     run_client("0.9.0", data / "export", data / "new")
 
 
-@pytest.mark.parametrize(
-    ("program", "directory", "is_member", "backups"),
-    [
-        ("0.10.0", "adopted-member", True, "base-backups/on-demand"),
-        ("0.8.0", "upgraded-node", False, "upgraded-backups"),
-    ],
-)
-def test_a_released_directory_expires_the_backups_that_it_inherited(
-    folder: Path, program: str, directory: str, is_member: bool, backups: str
-) -> None:
-    archive: Path = folder / f"released-{directory}"
+def test_an_adopted_directory_expires_the_backups_that_it_inherited(folder: Path) -> None:
+    archive: Path = folder / "released-adopted-member"
     unpack("0.10.0", archive)
-    options: list[str] = ["--mesh", free_address()] if is_member else []
-    with serve(program, archive / directory, *options) as node:
+    backups: Path = archive / "base-backups/on-demand"
+    with serve("0.10.0", archive / "adopted-member", "--mesh", free_address()) as node:
         node.wait_until_listening()
         wait_until(lambda: node.http.get("/readyz").is_success)
-        run_client("0.10.0", node.url, Path(os.environ["APUS_PROGRAMS"], "apus"), archive / backups)
+        run_client("0.10.0", node.url, Path(os.environ["APUS_PROGRAMS"], "apus"), backups)

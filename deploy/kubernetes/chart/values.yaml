@@ -56,5 +56,6 @@ backup:
   keySecret: ""
 
 restore:
-  # The arguments of `apus backup restore` for a new release, such as ["s3://bucket/prefix"].
+  # The arguments of `apus backup restore` for a new release, such as
+  # ["s3://bucket/prefix", "--resume"]. They must contain --hold or --resume.
   options: []

@@ -79,7 +79,7 @@ extension ClusterDocument {
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
             the cluster may lack acknowledged data that was set aside on \(names); read each folder in the \
-            data directory's set-aside/ with `apus salvage`, then remove it
+            data directory's set-aside/ with `apus salvage --hold`, then remove it
             """
         message = message.map { "\(advice); \($0)" } ?? advice
     }

@@ -101,7 +101,7 @@ package struct SingleNodeAdoption: Sendable {
                     directory: dataPath,
                     reason: """
                         its folder \(name) is a link or a mount point; stop the node, copy its data to a new \
-                        directory with `apus salvage`, and bootstrap the cluster there
+                        directory with `apus salvage --resume`, and bootstrap the cluster there
                         """)
             }
         }

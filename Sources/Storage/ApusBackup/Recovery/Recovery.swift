@@ -23,8 +23,8 @@ package struct Recovery {
     /// Whether to keep what is readable of damaged actors, even on pages that fail their checksum.
     package var keepsDoubtful: Bool = false
     package var acceptsDataLoss: Bool = false
-    /// Whether the result is on hold even if no source is.
-    package var addsHold: Bool = false
+    /// The operator's choice. The adoption of a single node has none, and keeps the node's hold.
+    package var hold: HoldChoice?
     private let subject: any RecoverySubject
 
     package init(of subject: any RecoverySubject) { self.subject = subject }
@@ -51,12 +51,12 @@ package struct Recovery {
         let tokens: [UInt8]? = try subject.review(&report)
         let mixed: [PartitionID: PartitionLosses] = report.partitions.filter { !$0.value.isConsistent }
             .mapValues(\.losses)
-        let hasHeldBackup: Bool = subject.sources.all.contains { RestoredHold.isStaged(in: $0.path) }
-        let hold = try RestoredHold(
-            isRequested: addsHold || hasHeldBackup, files: files, ring: subject.sources.origin.ring)
+        let hold = RestoredHold(
+            hold, held: try RestoredHold.heldPartitions(in: files), ring: subject.sources.origin.ring)
+        report.warnings += hold.warnings
         if hold.isActive { report.notes.append(HoldAPI.notice) }
         let repairs: [String] = try MessageRepair.run(
-            on: &files, scratch: scratch, after: mixed, holding: hold.additions)
+            on: &files, scratch: scratch, after: mixed, hold: hold.changes)
         // A copy of one partition disagrees with all the absent ones, which is no loss.
         if report.onlyPartition == nil { report.messageLosses = repairs }
         guard report.isComplete || acceptsDataLoss else { return report }

@@ -74,7 +74,7 @@ package struct RecoveryReport: Sendable {
         let copies: [String] = try node.setAsideFolders().filter { !covered.contains($0) }
         for copy in copies {
             omissions.append(
-                "the result may omit changes in \(copy); keep it, and read it with `apus salvage`")
+                "the result may omit changes in \(copy); keep it, and read it with `apus salvage --hold`")
         }
         let tails: [String] = try node.tailPaths()
         if !tails.isEmpty {

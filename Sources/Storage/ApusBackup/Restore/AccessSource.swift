@@ -39,7 +39,7 @@ package struct AccessSource: Sendable {
             sources.allSatisfy { $0.table == candidate.table || candidate.isNewer(than: $0) }
         }
         let grants = sources.flatMap(\.table.grants)
-        let table = newest?.table ?? commonTokens(of: sources)
+        let table = newest?.table ?? commonTokens(of: sources.map(\.table))
         var finding: String
         if let newest {
             finding = "access tokens are taken from the newest source, \(newest.name)"
@@ -47,22 +47,28 @@ package struct AccessSource: Sendable {
             finding =
                 "no source is clearly the newest, so only the access tokens that all sources have are kept"
         }
-        let omitted = grants.filter { table[$0.digest] == nil }
-        if !omitted.isEmpty {
-            let names = Set(omitted.map { $0.name.isEmpty ? $0.id : $0.name })
-            finding += "; omitted: " + names.sorted().joined(separator: ", ")
-        }
+        if let omitted = names(of: grants, missingFrom: table) { finding += "; omitted: " + omitted }
         return (table, [finding])
     }
 
-    /// Returns the tokens that all sources have, and the revocations that any source has.
-    private static func commonTokens(of sources: [AccessSource]) -> AccessTable {
-        var table = AccessTable()
-        for grant in sources.flatMap(\.table.grants).sorted(by: { $0.createdAt < $1.createdAt }) {
-            let isRevocation = grant.scopes.isEmpty
-            let isInAllSources = sources.allSatisfy { $0.table[grant.digest] != nil }
-            if isRevocation || isInAllSources { table.add(grant) }
+    /// Lists the grants that `table` lacks, or returns nil if it has all.
+    static func names(of grants: [AccessGrant], missingFrom table: AccessTable) -> String? {
+        let omitted: [AccessGrant] = grants.filter { table[$0.digest] == nil }
+        let names: Set<String> = Set(omitted.map { $0.name.isEmpty ? $0.id : $0.name })
+        return names.isEmpty ? nil : names.sorted().joined(separator: ", ")
+    }
+
+    /// Returns the tokens that all tables have, and each JWT subject's latest revocation in any table.
+    static func commonTokens(of tables: [AccessTable]) -> AccessTable {
+        var common = AccessTable()
+        for token in tables.first?.grants ?? [] where !token.scopes.isEmpty {
+            if tables.allSatisfy({ $0[token.digest] != nil }) { common.add(token) }
         }
-        return table
+        // If the table becomes full, the oldest revocations are dropped, which are the first to expire.
+        let revocations: [AccessGrant] = Set(tables).flatMap(\.grants).filter(\.scopes.isEmpty)
+        for revocation in revocations.sorted(by: { $0.createdAt > $1.createdAt }) {
+            if common[revocation.digest] == nil { common.add(revocation) }
+        }
+        return common
     }
 }

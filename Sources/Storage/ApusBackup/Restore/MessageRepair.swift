@@ -38,12 +38,11 @@ package struct MessageRepair {
     ///   - files: The path of each partition that is not empty. The repair can add files.
     ///   - scratch: The directory for those new files.
     ///   - losses: The results of a salvage, after which runs may wait for calls that no outbox has.
-    ///   - held: The partitions that receive a hold. It shares the repair's record, which `RepairUndo`
-    ///     reverts.
+    ///   - hold: The changes of a `RestoredHold`. They share the repair's record, which `RepairUndo` reverts.
     /// - Returns: The lost messages and failed calls, for the operator.
     package static func run(
         on files: inout [PartitionID: String], scratch: String,
-        after losses: [PartitionID: PartitionLosses] = [:], holding held: [PartitionID] = []
+        after losses: [PartitionID: PartitionLosses] = [:], hold: [PartitionID: TurnOperation] = [:]
     ) throws -> [String] {
         var repair = MessageRepair()
         try repair.readStreams(in: files)
@@ -54,7 +53,7 @@ package struct MessageRepair {
         }
         repair.alignStreams()
         try repair.readCalls(in: files)
-        try repair.finish(holding: held)
+        try repair.finish(hold: hold)
         try apply(repair.operations, to: &files, scratch: scratch)
         return repair.findings
     }
@@ -223,8 +222,8 @@ package struct MessageRepair {
     }
 
     /// Fails each waiting call whose request will not be sent again, and whose callee will not respond. Then
-    /// adds the hold to the partitions in `held`.
-    mutating func finish(holding held: [PartitionID]) throws {
+    /// adds the changes to the hold.
+    mutating func finish(hold: [PartitionID: TurnOperation]) throws {
         for (caller, calls) in awaitedCalls.sorted(by: { $0.key < $1.key }) {
             for awaited in calls {
                 let callee = Int(awaited.call.partition)
@@ -234,7 +233,7 @@ package struct MessageRepair {
                 if !willBeSentAgain, !willBeAnswered { fail(awaited, in: caller) }
             }
         }
-        for partition in held { operations[Int(partition.rawValue), default: []].append(HoldItem.creation) }
+        for (partition, change) in hold { operations[Int(partition.rawValue), default: []].append(change) }
     }
 
     /// Returns the number of the last request that either partition regards as delivered.

@@ -10,7 +10,7 @@ extension RestorePoint {
     /// It keeps one share at a time in `dataDirectory`, which then counts as an unfinished restore.
     /// - Throws: Like `restore`.
     package func plan(
-        shareCount: Int, withHold: Bool, scratch dataDirectory: String
+        shareCount: Int, _ choice: HoldChoice, scratch dataDirectory: String
     ) async throws -> (plan: RestorePlan, report: RestoreReport) {
         guard let ring = manifest.origin?.ring else { throw OperatorFailure.ended("\(name) is damaged") }
         guard RestoreShare.countRange.contains(shareCount), shareCount <= ring.partitionCount else {
@@ -19,8 +19,9 @@ extension RestorePoint {
                 "--shares must be at least 2, and at most \(countMax) for this backup, not \(shareCount)"
             )
         }
-        // Decoding verifies the access tokens.
-        _ = try manifest.accessTable()
+        let access: RestoredAccess = try await restoredAccess()
+        var manifest: BackupManifest = manifest
+        manifest.accessTokens = access.table.map { Data($0.encoded()) }
         return try await StagedBackup(directory: dataDirectory).withDownloadDirectory { directory in
             let found: TimelineRestore.Outcome = try await findEnds(scratch: directory)
             // The division into shares does not depend on the plan's digest.
@@ -37,11 +38,11 @@ extension RestorePoint {
             let disagreeing: Set<Int> = repair.disagreeingPartitions
             let examined = shares.map { ends in ends.filter { disagreeing.contains($0.key) } }
             try await visitStores(of: examined, in: directory) { try repair.readCalls(in: $0) }
-            let hold = RestoredHold(isRequested: withHold, held: held, ring: ring)
-            try repair.finish(holding: hold.additions)
+            let hold = RestoredHold(choice, held: held, ring: ring)
+            try repair.finish(hold: hold.changes)
 
             var report: RestoreReport = found.report
-            report.isOnHold = hold.isActive
+            report.record(hold, access)
             report.warnings += repair.findings
             let contents = RestorePlan.Contents(
                 name: name,
@@ -72,8 +73,9 @@ extension RestorePlan {
     ) async throws {
         guard var origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
         origin.share = share
-        let tokens: [UInt8]? = try manifest.accessTable()?.encoded()
         let point: RestorePoint = try await restorePoint(in: folder)
+        // The folder may have revocations that are newer than the plan.
+        let tokens: [UInt8]? = try await point.restoredAccess().table?.encoded()
         let staged = StagedBackup(directory: dataDirectory)
         try await staged.withDownloadDirectory { directory in
             let ends: [Int: End] = share.select(from: contents.ends, in: origin.ring)

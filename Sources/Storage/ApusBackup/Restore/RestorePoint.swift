@@ -180,23 +180,23 @@ package struct RestorePoint: Sendable {
         }
     }
 
-    /// Verifies the backup, repairs its message streams, and stages it in an empty data directory. The result
-    /// is on hold if `withHold` is true, or if the backup was taken during a hold.
+    /// Verifies the backup, repairs its message streams, and stages it in an empty data directory.
     @discardableResult
-    package func restore(into dataDirectory: String, withHold: Bool = false) async throws -> RestoreReport {
+    package func restore(into dataDirectory: String, _ choice: HoldChoice) async throws -> RestoreReport {
         guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
         let staged = StagedBackup(directory: dataDirectory)
-        let tokens = try manifest.accessTable()
+        let access: RestoredAccess = try await restoredAccess()
         return try await staged.withDownloadDirectory { directory in
             var outcome = try await load(into: directory, isAnonymous: false)
             // The outcome's scratch files delete themselves when they are released.
             defer { withExtendedLifetime(outcome) {} }
             var paths = outcome.files.mapValues(\.path)
-            let hold = try RestoredHold(isRequested: withHold, files: paths, ring: origin.ring)
-            outcome.report.isOnHold = hold.isActive
-            let repairs = try MessageRepair.run(on: &paths, scratch: directory, holding: hold.additions)
-            outcome.report.warnings += repairs
-            try staged.stage(origin, paths, accessTokens: tokens?.encoded(), moving: true)
+            let hold = RestoredHold(
+                choice, held: try RestoredHold.heldPartitions(in: paths), ring: origin.ring)
+            outcome.report.record(hold, access)
+            outcome.report.warnings += try MessageRepair.run(
+                on: &paths, scratch: directory, hold: hold.changes)
+            try staged.stage(origin, paths, accessTokens: access.table?.encoded(), moving: true)
             try saveMapVersion(in: dataDirectory)
             return outcome.report
         }

@@ -1,3 +1,4 @@
+import ApusProtocol
 import ApusTransport
 
 /// The findings of a restore, for the operator.
@@ -12,9 +13,18 @@ package struct RestoreReport: Sendable {
     package var completeUntil: UInt64?
     /// Whether the restored deployment starts no work until its hold is released.
     package var isOnHold: Bool = false
+    /// The restored access tokens, unless the backup has no table of them.
+    package var accessTokens: AccessTable?
 
     /// The warnings, and one line for each damaged file.
     package var notes: [String] { damagedFiles.map { "\($0) is missing or damaged" } + warnings }
+
+    /// Records the authority with which the restored deployment starts.
+    mutating func record(_ hold: RestoredHold, _ access: RestoredAccess) {
+        isOnHold = hold.isActive
+        accessTokens = access.table
+        warnings += hold.warnings + access.warnings
+    }
 
     /// Lowers `completeUntil`, if the report has one, so that it excludes `time`.
     mutating func markIncomplete(from time: UInt64) {

@@ -1,27 +1,32 @@
 import ApusBase
 import ApusStorage
 
-/// Decides which partitions of a restore or a recovery receive a `HoldItem`.
+/// Decides which partitions of a restore or a recovery receive or lose their `HoldItem`.
 ///
 /// The result is on hold in all partitions or in none, so that data from another source, or a partition
 /// without data, cannot start work in a held deployment.
 struct RestoredHold {
     /// Whether the result is on hold.
     let isActive: Bool
-    /// The partitions that need the item.
-    let additions: [PartitionID]
+    /// The change to each partition whose source differs from the result.
+    let changes: [PartitionID: TurnOperation]
+    let warnings: [String]
 
-    /// Holds all partitions of `ring` if that is requested, or if one of the state stores is on hold.
-    init(isRequested: Bool, files: [PartitionID: String], ring: HashRing) throws(StoreError) {
-        self.init(isRequested: isRequested, held: try Self.heldPartitions(in: files), ring: ring)
+    /// Applies `choice` to all partitions of `ring`, of which some may be `held` already. Without a choice,
+    /// the result is on hold if any partition is.
+    init(_ choice: HoldChoice?, held: Set<PartitionID>, ring: HashRing) {
+        isActive = choice.map { $0 == .hold } ?? !held.isEmpty
+        let all: Set<PartitionID> = Set((0..<ring.partitionCount).map { PartitionID($0) })
+        let differing: Set<PartitionID> = isActive ? all.subtracting(held) : held
+        let change: TurnOperation = isActive ? HoldItem.creation : HoldItem.deletion
+        changes = Dictionary(uniqueKeysWithValues: differing.map { ($0, change) })
+        warnings = isActive || held.isEmpty ? [] : [Self.clearedHoldWarning]
     }
 
-    /// Holds all partitions of `ring` if that is requested, or if some are `held` already.
-    init(isRequested: Bool, held: Set<PartitionID>, ring: HashRing) {
-        isActive = isRequested || !held.isEmpty
-        let all: [PartitionID] = (0..<ring.partitionCount).map { PartitionID($0) }
-        additions = isActive ? all.filter { !held.contains($0) } : []
-    }
+    private static let clearedHoldWarning: String = """
+        the data is from a deployment on hold, which may be a copy, and --resume has removed that hold; \
+        check that you have chosen the right source before you start a node
+        """
 
     static func heldPartitions(in files: [PartitionID: String]) throws(StoreError) -> Set<PartitionID> {
         var held: Set<PartitionID> = []
@@ -29,13 +34,6 @@ struct RestoredHold {
             if try isStored(in: path) { held.insert(partition) }
         }
         return held
-    }
-
-    /// Returns whether the directory has a backup that was restored with a hold.
-    static func isStaged(in directory: String) -> Bool {
-        let path: String = StagedBackup(directory: directory).path(of: PartitionID(0))
-        // A recovery reports an unreadable source itself.
-        return StoreFile.exists(path) && (try? isStored(in: path)) == true
     }
 
     private static func isStored(in path: String) throws(StoreError) -> Bool {

@@ -10,7 +10,7 @@ struct BackupNode: Sendable, Codable {
     var seed: String
     /// The name under which the deployment writes backups. Nodes of earlier releases omit it.
     var timeline: String?
-    /// The node's evidence of earlier backups. Nodes of earlier releases omit it.
+    /// The node's record of its backups, including this one. Nodes of earlier releases omit it.
     var lineage: BackupLineage?
     /// The places in which the node keeps earlier data. Nodes of earlier releases omit them.
     var otherCopies: [String]?

@@ -1,19 +1,10 @@
-import ApusProtocol
 import ApusStorage
 import Foundation
 
-/// A data directory's evidence of the backups that it wrote before it had its current timeline (D311).
+/// A data directory's record of the backups that it has written (D311, D314).
 ///
 /// It is stored beside the data and never in a backup, so a restored copy has none.
 package struct BackupLineage: Codable, Hashable, Sendable {
-    /// The period in which the directory made backups with an earlier release, in seconds since 1970.
-    struct Upgrade: Codable, Hashable, Sendable {
-        /// The time of the oldest audit entry. The directory may not have existed before it.
-        var existsSince: Int
-        /// The time at which the last of those backups was completed.
-        var lastBackupAt: Int
-    }
-
     /// The single node from which the directory's cluster was bootstrapped.
     struct Adoption: Codable, Hashable, Sendable {
         var timeline: String
@@ -21,29 +12,41 @@ package struct BackupLineage: Codable, Hashable, Sendable {
         var at: Int
     }
 
-    /// The longest time between the second in a backup's name and its completion on the node.
-    private static let completionSecondsMax: Int = 2
+    /// Limits the file to about 700 KB. Older backups are recognized through `BackupManifest.previousIDs`.
+    static let idCountMax: Int = 65_536
 
-    var upgrade: Upgrade?
     var adoption: Adoption?
+    /// The concatenated IDs of the latest backups, oldest first. A node of an earlier release has none.
+    var ids: Data?
 
-    /// Reads the stored lineage, or derives it from the files of an earlier release.
-    static func load(from directory: String) throws(StoreError) -> BackupLineage {
-        if let bytes = try StoreFile.read(path(in: directory)) {
-            // A damaged file proves nothing.
-            return (try? JSONDecoder().decode(Self.self, from: Data(bytes))) ?? BackupLineage()
+    var backupIDs: [BackupID] {
+        let bytes: [UInt8] = Array(ids ?? Data())
+        return stride(from: BackupID.byteCount, through: bytes.count, by: BackupID.byteCount).map { end in
+            BackupID(bytes: Data(bytes[(end - BackupID.byteCount)..<end]))
         }
-        guard let bytes = try StoreFile.read(directory + "/backup-time"),
-            let lastBackupAt = Int(String(decoding: bytes, as: UTF8.self))
-        else { return BackupLineage() }
-        let existsSince: Int = try firstAuditTime(in: directory) ?? lastBackupAt
-        return BackupLineage(upgrade: Upgrade(existsSince: existsSince, lastBackupAt: lastBackupAt))
     }
 
-    /// Stores the lineage unless it is stored already. Call it before `backup-time` is overwritten.
-    static func preserve(in directory: String) throws {
-        guard try !StoreFile.isPresent(path(in: directory)) else { return }
-        try load(from: directory).save(in: directory)
+    static func load(from directory: String) throws(StoreError) -> BackupLineage {
+        guard let bytes = try StoreFile.read(path(in: directory)) else { return BackupLineage() }
+        // A damaged file proves nothing.
+        return (try? JSONDecoder().decode(Self.self, from: Data(bytes))) ?? BackupLineage()
+    }
+
+    /// Records that the directory takes part in a backup, and returns the stored lineage.
+    ///
+    /// A full or failing disk must not prevent the backup, so the result then lacks `id`.
+    static func record(_ id: BackupID, in directory: String) -> BackupLineage {
+        guard var stored = try? load(from: directory) else { return BackupLineage(ids: Data()) }
+        let earlier: Data = stored.ids ?? Data()
+        stored.ids = earlier
+        var extended: BackupLineage = stored
+        extended.ids = Data(earlier.suffix((idCountMax - 1) * BackupID.byteCount)) + id.bytes
+        do {
+            try extended.save(in: directory)
+            return extended
+        } catch {
+            return stored
+        }
     }
 
     /// Records that the single node with this identity is about to become a cluster's first member.
@@ -62,47 +65,10 @@ package struct BackupLineage: Codable, Hashable, Sendable {
 
     private static func path(in directory: String) -> String { directory + "/backup-lineage" }
 
-    private static func firstAuditTime(in directory: String) throws(StoreError) -> Int? {
-        for name in ["audit.jsonl.1", "audit.jsonl"] {
-            guard let bytes = try StoreFile.read(directory + "/" + name) else { continue }
-            let line = Data(bytes.prefix { $0 != UInt8(ascii: "\n") })
-            guard let entry = try? JSONDecoder().decode(AuditDocument.self, from: line) else { continue }
-            return Int(entry.at.seconds)
-        }
-        return nil
-    }
-
-    /// Returns the names of the backups that the directory is proven to have written.
-    /// - Parameters:
-    ///   - backups: The backups in a folder, oldest first.
-    ///   - current: The directory's newest backup.
-    func inheritedBackups(among backups: [SavedBackup], by current: BackupManifest) -> [String] {
-        let adopted: [SavedBackup] = backups.filter { backup in
-            guard let adoption, let time = backup.seconds else { return false }
-            return backup.manifest.timeline == adoption.timeline && time <= adoption.at
-        }
-        return (adopted + backupsBeforeUpgrade(among: backups, by: current)).map(\.name)
-    }
-
-    /// A backup without a timeline does not name its writer. The directory's last one is identified by its
-    /// time. The others must be its ancestors, from a time at which the directory already existed.
-    private func backupsBeforeUpgrade(
-        among backups: [SavedBackup], by current: BackupManifest
-    ) -> [SavedBackup] {
-        guard let upgrade else { return [] }
-        let unnamed: [SavedBackup] = backups.filter {
-            $0.manifest.timeline == nil && $0.manifest.cluster == current.cluster
-        }
-        let completed: SavedBackup? = unnamed.last { backup in
-            guard let time = backup.seconds else { return false }
-            return (time...time + Self.completionSecondsMax).contains(upgrade.lastBackupAt)
-        }
-        guard let completed, completed.manifest.canPrecede(current) else { return [] }
-        let earlier: [SavedBackup] = unnamed.filter { backup in
-            guard let time = backup.seconds, time >= upgrade.existsSince else { return false }
-            return backup.name < completed.name && backup.manifest.canPrecede(completed.manifest)
-        }
-        return earlier + [completed]
+    /// Returns whether the directory wrote the backup as a single node, before its adoption.
+    func hasInherited(_ backup: SavedBackup) -> Bool {
+        guard let adoption, let time = backup.seconds else { return false }
+        return backup.manifest.timeline == adoption.timeline && time <= adoption.at
     }
 }
 

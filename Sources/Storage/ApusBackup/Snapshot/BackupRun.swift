@@ -18,8 +18,8 @@ package final class BackupRun: Sendable {
     /// The backups to keep, or `nil` to keep all.
     private let policy: BackupRetention.Policy?
     let nodes: [any NodeClient]
-    /// Identifies this backup's leases on the nodes, as a JSON string.
-    private let session: [UInt8] = Array("\"\(UUID())\"".utf8)
+    /// Identifies this backup's leases on the nodes.
+    private let session: String = UUID().uuidString
     private let settings: ClusterRequest.Settings?
     private let bytesRead = Atomic(0)
     /// The indices of the nodes that this backup has locked, so that it releases only its own locks.
@@ -37,6 +37,11 @@ package final class BackupRun: Sendable {
         var unavailablePartitions: [UInt32]
 
         var lineages: [BackupLineage] { members.compactMap(\.lineage) }
+
+        /// Whether all nodes are of a release that records IDs, and at least one has stored `id`.
+        func hasRecorded(_ id: BackupID) -> Bool {
+            members.allSatisfy { $0.lineage?.ids != nil } && lineages.contains { $0.backupIDs.last == id }
+        }
 
         /// Describes the snapshot's logs. It lists no files yet.
         var manifest: BackupManifest {
@@ -110,8 +115,8 @@ package final class BackupRun: Sendable {
             let retention: BackupRetention = retention(
                 of: snapshot.manifest.writer, lineages: snapshot.lineages)
             // The backup may succeed without the space, and `finish` reports an unreadable manifest.
-            if policy != nil { try? await retention.deleteAbandonedFiles(before: snapshot.manifest) }
-            let outcome = try await copy(snapshot, existing: existing)
+            if policy != nil { try? await retention.deleteAbandonedFiles() }
+            let outcome = try await copy(snapshot, for: retention.ownership, existing: existing)
             let countsAsBackup = !isTemporary && unavailableCount == 0
             await releaseLocks(with: countsAsBackup ? BackupAPI.complete : BackupAPI.end)
             await retention.deleteTemporaryFiles(among: existing)
@@ -144,14 +149,14 @@ package final class BackupRun: Sendable {
 
     private func retention(of writer: String, lineages: [BackupLineage]) -> BackupRetention {
         var retention = BackupRetention(in: folder, of: writer)
-        retention.predecessors = policy?.predecessors ?? []
-        retention.lineages = lineages
+        retention.ownership = BackupOwnership(
+            writer: writer, predecessors: policy?.predecessors ?? [], lineages: lineages)
         return retention
     }
 
     /// Requests a step of this backup from a node.
     private func request(_ step: Step, from node: any NodeClient) async throws(OperatorFailure) -> [UInt8] {
-        try await node.send(step.request(json: session))
+        try await node.send(step.request(json: Array("\"\(session)\"".utf8)))
     }
 
     /// Renews the lease until the returned task is cancelled. Errors are ignored: the node may not be locked
@@ -284,14 +289,16 @@ package final class BackupRun: Sendable {
 
     /// Stores the partitions that have changed since the previous backup, or all if `isFull`, and then the
     /// manifest. `existing` lists the partition files from before this backup.
-    private func copy(_ snapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
+    private func copy(
+        _ snapshot: ClusterSnapshot, for ownership: BackupOwnership, existing: [String: StoredFile]
+    ) async throws -> Outcome {
         let origin = snapshot.description
         let tokens = try await accessTokens()
-        let writer: String = origin.timeline ?? origin.cluster
-        let own: SavedBackup? = try await folder.newestBackup(of: writer)
+        let writer: String = ownership.writer
+        let earlierSaved: [SavedBackup] = try await folder.savedBackups()
+        let own: [SavedBackup] = ownership.ownBackups(among: earlierSaved)
         // The first backup after an upgrade can share unchanged pages with one that names no timeline.
-        var newest: SavedBackup? = own
-        if newest == nil { newest = try await folder.newestBackup(of: origin.cluster) }
+        let newest: SavedBackup? = own.last ?? earlierSaved.last { $0.manifest.writer == origin.cluster }
         let previous: [BackupManifest.Part] = newest?.manifest.parts ?? []
         let previousParts = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
@@ -308,13 +315,18 @@ package final class BackupRun: Sendable {
         try await requireLocks()
         // For an unavailable partition, keep its data from the deployment's own previous backup.
         let earlier = snapshot.unavailablePartitions.compactMap { previousParts[$0] }.filter {
-            own != nil && $0.isStored(in: existing)
+            !own.isEmpty && $0.isStored(in: existing)
         }
         var manifest: BackupManifest = snapshot.manifest
         manifest.parts = saved.map(\.part) + earlier
         manifest.accessTokens = tokens
         manifest.settings = settings
-        if let own { manifest.firstBackup = try await folder.firstBackupName(before: own) }
+        let id = BackupID(session: session)
+        if snapshot.hasRecorded(id) {
+            manifest.id = id
+            manifest.previousIDs = BackupOwnership.previousIDs(after: own)
+        }
+        manifest.firstBackup = own.last?.manifest.firstBackup ?? own.first?.name
         if !snapshot.unavailablePartitions.isEmpty {
             manifest.format = BackupManifest.partialFormat
             manifest.unavailable = snapshot.unavailablePartitions

@@ -100,7 +100,6 @@ package final class SnapshotServer: Sendable {
     /// Updates `lastSuccess`. Ignores a failed write, which only makes the last backup appear older.
     private func recordSuccess() {
         let seconds = Int(Date().timeIntervalSince1970)
-        guard (try? BackupLineage.preserve(in: directory)) != nil else { return }
         try? StoreFile.replace(timeFile.path, with: Array("\(seconds)".utf8), syncName: false)
     }
 
@@ -123,7 +122,7 @@ package final class SnapshotServer: Sendable {
     /// - Returns: The encoded `BackupNode`.
     /// - Throws: `backupBusy` if another backup is in progress.
     private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
-        guard session.string != nil else {
+        guard let name = session.string else {
             throw .badRequest("the body must be a JSON string that identifies the backup")
         }
         let now = ContinuousClock.now
@@ -138,6 +137,7 @@ package final class SnapshotServer: Sendable {
             state.pausedAt = now
             state.lastUsedAt = now
         }
+        let lineage: BackupLineage = BackupLineage.record(BackupID(session: name), in: directory)
         _ = await pauseMessages(Self.deliveryPauseMax)
         state.withLock { $0.expiryTask = startExpiryTask() }
         let identity = store.identity
@@ -145,8 +145,7 @@ package final class SnapshotServer: Sendable {
             encoding: BackupNode(
                 cluster: "\(identity.cluster)", node: identity.node.rawValue,
                 partitions: identity.ring.partitionCount, seed: store.manifestSeed, timeline: timeline,
-                // An unreadable lineage proves nothing, and must not prevent the backup.
-                lineage: try? BackupLineage.load(from: directory), otherCopies: otherCopies))
+                lineage: lineage, otherCopies: otherCopies))
     }
 
     /// Starts a task that ends the backup once it has been idle for `idleTimeout`.

@@ -51,9 +51,10 @@ package struct StagedBackup {
     }
 
     /// Begins a restore, and returns a temporary directory for downloads. Throws if the data directory is
-    /// locked or contains data. A node cannot start on the data directory until `stage` succeeds, unless it
-    /// contains a finished restore, which stays usable until `stage` begins.
+    /// locked, or contains data or foreign files. A node cannot start on the data directory until `stage`
+    /// succeeds, unless it contains a finished restore, which stays usable until `stage` begins.
     package func makeDownloadDirectory() throws(StoreError) -> String {
+        try requireNoForeignFiles()
         try StoreFile.createDirectory(dataDirectory)
         let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }

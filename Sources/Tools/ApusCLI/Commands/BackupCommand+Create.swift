@@ -13,9 +13,9 @@ extension BackupCommand {
                 contains each message exactly once. Only the pages that have changed since the last \
                 backup in the folder are stored.
 
-                If --keep skips a backup with changes that the new one lacks, or the backups of a deployment \
-                of this cluster that ended before this one began, the command saves its backup and then \
-                exits with status 1. With --every, it only warns.
+                If --keep skips a backup that the nodes have not recorded, a backup with changes that the \
+                new one lacks, or the backups of a deployment of this cluster that ended before this one \
+                began, the command saves its backup and then exits with status 1. With --every, it only warns.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -142,9 +142,10 @@ extension BackupCommand {
                 warn(about: writers.filter { !known.contains($0) }, besides: backup.writer)
             }
             await warnOfLaterDates(than: backup, in: folder)
-            let problems: [String] = [divergence(in: remainder), endedWriters(in: remainder)].compactMap {
-                $0
-            }
+            let problems: [String] = [
+                unrecordedBackups(in: remainder, of: backup.writer), divergence(in: remainder),
+                endedWriters(in: remainder),
+            ].compactMap { $0 }
             guard problems.isEmpty else { throw OperatorFailure.ended(problems.joined(separator: "\n")) }
         }
 
@@ -171,6 +172,19 @@ extension BackupCommand {
                 Console.printError(
                     "warning: the earlier backup \(name) is dated after this one; check the system clock")
             }
+        }
+
+        /// Describes the backups that `--keep` has skipped because another copy of the nodes has made them.
+        private func unrecordedBackups(in remainder: BackupRetention.Remainder, of writer: String) -> String?
+        {
+            guard !remainder.unrecordedBackups.isEmpty else { return nil }
+            let files: String = remainder.unrecordedBackups.map { $0 + ".json" }.joined(separator: ", ")
+            return """
+                the backup was saved, but --keep has skipped \(files) in \(to), which these nodes have not \
+                recorded; if a data directory was copied, give each copy its own folder; if one was \
+                reverted, delete the named files once you no longer need their changes; if you have replaced \
+                all nodes since the last backup, run this command once with --predecessor \(writer)
+                """
         }
 
         /// Describes the backups that `--keep` has skipped because they have changes that the new one lacks.

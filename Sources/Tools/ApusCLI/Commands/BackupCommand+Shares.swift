@@ -35,19 +35,17 @@ extension BackupCommand.Restore {
             throw OperatorFailure.ended("\(file) already exists; remove it, or pass a new file as --plan")
         }
         _ = try OutputFile(path: file)
-        let (plan, report) = try await point.plan(shareCount: shareCount, withHold: hold.isSet, scratch: data)
+        let (plan, report) = try await point.plan(shareCount: shareCount, hold.choice(), scratch: data)
         report.print(isJSON: json.isSet)
-        if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
         try OutputFile.write(plan.encoded(), to: file)
-        let tokens: AccessTable? = try plan.manifest.accessTable()
         let lines: [String] =
             [
                 "planned the restore of backup \(plan.name) in \(shareCount) shares; copy \(file) to each "
                     + "node, and restore one share on each with --plan and --share 1 to \(shareCount)",
                 "messages and changes that were acknowledged after the backup are not included",
-                Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
-            ] + Self.notes(on: tokens)
-        var planned = RestoredBackupReport(name: plan.name, plan.manifest, report, tokens: tokens)
+                Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.resumeNotice,
+            ] + Self.notes(on: report.accessTokens)
+        var planned = RestoredBackupReport(name: plan.name, plan.manifest, report)
         planned.plan = file
         planned.shares = shareCount
         Console.print(planned, asJSON: json.isSet, or: lines)

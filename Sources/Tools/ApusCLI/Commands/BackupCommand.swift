@@ -97,6 +97,8 @@ struct BackupCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restore a backup into an empty data directory.",
             discussion: """
+                Pass --hold for a copy, or --resume to replace the original.
+
                 Afterwards, start a node with that directory. To restore a cluster, start the node \
                 with --mesh, run `apus cluster init`, and join any number of other nodes. They \
                 receive their replicas from the first node.
@@ -129,15 +131,18 @@ struct BackupCommand: AsyncParsableCommand {
         func validate() throws {
             try s3.validate(location: folder)
             let choosesData: Bool =
-                selection.at != nil || selection.cluster != nil || acceptDataLoss || hold.isSet
+                selection.at != nil || selection.cluster != nil || acceptDataLoss || hold.hold || hold.resume
             if division.share != nil, choosesData {
                 throw ValidationError(
-                    "the plan decides --at, --cluster, --accept-data-loss and --hold; pass them with --shares"
-                )
+                    """
+                    the plan decides --at, --cluster, --accept-data-loss, --hold and --resume; pass them \
+                    with --shares
+                    """)
             }
             if let validationError = LocalStore.validationError(for: data) {
                 throw ValidationError(validationError)
             }
+            if division.share == nil { _ = try hold.choice() }
         }
 
         func run() async throws {
@@ -165,27 +170,20 @@ struct BackupCommand: AsyncParsableCommand {
                     needing: point.stateStoreBytes, in: data,
                     advice: "to divide a cluster's backup among its nodes, use --plan and --shares")
                 let name = point.name
-                let tokens = try point.manifest.accessTable()
-                let report: RestoreReport = try await point.restore(into: data, withHold: hold.isSet)
+                let report: RestoreReport = try await point.restore(into: data, hold.choice())
                 report.print(isJSON: json.isSet)
-                if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
                 let nextStep: String = Self.nextStep(in: data)
                 let lines: [String] =
                     [
                         "restored backup \(name) into \(data); \(nextStep)",
                         "messages and changes that were acknowledged after the backup are not included",
-                        Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
-                    ] + Self.notes(on: tokens)
-                var restored = RestoredBackupReport(name: name, point.manifest, report, tokens: tokens)
+                        Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.resumeNotice,
+                    ] + Self.notes(on: report.accessTokens)
+                var restored = RestoredBackupReport(name: name, point.manifest, report)
                 restored.directory = data
                 Console.print(restored, asJSON: json.isSet, or: lines)
             }
         }
-
-        static let inheritedHoldWarning: String = """
-            warning: this backup was taken from a deployment on hold, which may be a copy; check that it has \
-            the data that you want before you release it
-            """
 
         static let repeatedFiringsWarning: String = """
             schedules fire again for the times after the backup, and an asynchronous action can get a new \
@@ -193,7 +191,7 @@ struct BackupCommand: AsyncParsableCommand {
             for duplicates
             """
 
-        static let holdAdvice: String = """
+        static let resumeNotice: String = """
             runs and schedules continue when the node starts, and call your services; for a copy that must \
             not, restore again with --hold
             """
@@ -208,8 +206,8 @@ struct BackupCommand: AsyncParsableCommand {
             guard !tokens.grants.isEmpty else { return [] }
             return [
                 """
-                access tokens restored: \(tokens.grants.count); any that you revoked after the backup are \
-                valid again, check `apus tokens list`
+                access tokens restored: \(tokens.grants.count); any that you revoked after the folder's \
+                newest backup are valid again, check `apus tokens list`
                 """
             ]
         }

@@ -146,7 +146,7 @@ struct RestoredBackupReport: Encodable {
     var plan: String?
     var shares: Int?
 
-    init(name: String, _ manifest: BackupManifest, _ findings: RestoreReport, tokens: AccessTable?) {
+    init(name: String, _ manifest: BackupManifest, _ findings: RestoreReport) {
         self.name = name
         cluster = manifest.cluster
         onHold = findings.isOnHold
@@ -154,6 +154,6 @@ struct RestoredBackupReport: Encodable {
         damagedFiles = findings.damagedFiles
         warnings = findings.warnings
         completeUntil = findings.completeUntil.map(Timeline.formattedTime)
-        accessTokens = tokens?.grants.count
+        accessTokens = findings.accessTokens?.grants.count
     }
 }

@@ -15,9 +15,9 @@ extension ClusterCommand {
                   unproven  in sync, but a source has changes that the result may omit
                   stale     may lack acknowledged changes
                   missing   no intact copy survives; a damaged one is salvaged, if there is one
-                With --data, it writes the result to a new directory, which needs room for one copy of all \
-                data. Start a node on that directory, run `apus cluster init`, and join other nodes with \
-                empty directories.
+                With --data and either --hold or --resume, it writes the result to a new directory, which \
+                needs room for one copy of all data. Start a node on that directory, run \
+                `apus cluster init`, and join other nodes with empty directories.
                 """)
 
         @Argument(help: "The surviving data directories.", completion: .directory) var directories: [String]
@@ -42,6 +42,7 @@ extension ClusterCommand {
             guard Set(all.map { URL(filePath: $0).resolvingSymlinksInPath().path }).count == all.count else {
                 throw ValidationError("specify each directory only once, and a new directory for --data")
             }
+            if data != nil { _ = try hold.choice() }
         }
 
         func run() async throws {
@@ -63,14 +64,15 @@ extension ClusterCommand {
             }
             var recovery = Recovery(of: subject)
             recovery.acceptsDataLoss = acceptDataLoss
-            recovery.addsHold = hold.isSet
+            if data != nil { recovery.hold = try hold.choice() }
             let report: RecoveryReport = try data.map(recovery.write(to:)) ?? recovery.examine()
             let isAccepted: Bool = report.isComplete || acceptDataLoss
             let document = RecoveryDocument(report, directory: isAccepted ? data : nil)
             Console.print(document, asJSON: json.isSet, or: report.lines(listingStaleActors: false))
             for warning in report.warnings { Console.printError("warning: \(warning)") }
             guard let data else {
-                if !json.isSet { Console.print("nothing was written; to recover, add --data FOLDER") }
+                if json.isSet { return }
+                Console.print("nothing was written; to recover, add --data FOLDER, and --hold or --resume")
                 return
             }
             guard isAccepted else {

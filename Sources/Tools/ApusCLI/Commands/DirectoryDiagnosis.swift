@@ -109,7 +109,8 @@ struct DirectoryDiagnosis {
         }
         do {
             for path in try store.setAsidePaths() {
-                lines.append("set aside   \(path) may have data that the cluster lacks; use `apus salvage`")
+                lines.append(
+                    "set aside   \(path) may have data that the cluster lacks; use `apus salvage --hold`")
             }
         } catch {
             lines.append("set aside   unknown: \(error)")

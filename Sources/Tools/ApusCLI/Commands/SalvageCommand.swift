@@ -16,7 +16,8 @@ struct SalvageCommand: AsyncParsableCommand {
               restored  is damaged, and an older version was taken from --backup or the journal
               doubtful  is damaged, and was kept because of --keep-doubtful
               stale     may lack its latest changes, because journal rows are lost
-            For a cluster, use `apus cluster recover`.
+            Pass --hold to read the data, or --resume to replace the node. For a cluster, use \
+            `apus cluster recover`.
             """)
 
     @Argument(help: "The damaged data directory.", completion: .directory) var directory: String
@@ -26,7 +27,7 @@ struct SalvageCommand: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "A directory from `apus backup restore` that fills the gaps.", valueName: "folder"),
+            "A directory from `apus backup restore --hold` that fills the gaps.", valueName: "folder"),
         completion: .directory)
     var backup: String?
 
@@ -46,6 +47,7 @@ struct SalvageCommand: AsyncParsableCommand {
         guard Set(paths).count == all.count, !paths[1].hasPrefix(paths[0]) else {
             throw ValidationError("specify each directory only once, and for --data a new one outside them")
         }
+        _ = try hold.choice()
     }
 
     func run() async throws {
@@ -63,7 +65,7 @@ struct SalvageCommand: AsyncParsableCommand {
         var recovery = Recovery(of: node)
         recovery.keepsDoubtful = keepDoubtful
         recovery.acceptsDataLoss = acceptDataLoss
-        recovery.addsHold = hold.isSet
+        recovery.hold = try hold.choice()
         let report: RecoveryReport = try recovery.write(to: data)
         let isWritten: Bool = report.isComplete || acceptDataLoss
         let document = RecoveryDocument(report, directory: isWritten ? data : nil)

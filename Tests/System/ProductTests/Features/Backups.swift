@@ -112,7 +112,7 @@ struct Backups: Feature {
         let deployment = world.deployment
         let command: [String] = ["backup", "restore", backup.folder]
         let first: String = deployment.newPath()
-        let whole: [String] = command + ["--data", first] + backup.options + (holds ? ["--hold"] : [])
+        let whole: [String] = command + ["--data", first] + backup.options + [holds ? "--hold" : "--resume"]
         guard deployment.isCluster, !world.isReference, backup.actors.count.isMultiple(of: 2) else {
             try await world.runCLI(whole, port: nil)
             return [first]

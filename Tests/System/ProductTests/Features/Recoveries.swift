@@ -36,7 +36,8 @@ struct Recoveries: Feature {
         if survivor > 0 { try moveStateStoresAside(in: deployment.directories[survivor]) }
         let directory = deployment.newPath()
         try await world.runCLI(
-            ["cluster", "recover", deployment.directories[survivor], "--data", directory], port: nil)
+            ["cluster", "recover", deployment.directories[survivor], "--data", directory, "--resume"],
+            port: nil)
         try await deployment.bootstrap(from: directory)
     }
 
@@ -54,7 +55,7 @@ struct Recoveries: Feature {
         let damaged: String = deployment.directories[0]
         try Data("damaged".utf8).write(to: URL(filePath: damaged + "/lanes/0/witness"))
         let directory = deployment.newPath()
-        try await world.runCLI(["salvage", damaged, "--data", directory], port: nil)
+        try await world.runCLI(["salvage", damaged, "--data", directory, "--resume"], port: nil)
         try await deployment.bootstrap(from: directory)
     }
 
@@ -72,7 +73,7 @@ struct Recoveries: Feature {
             _ = try member.bootstrap(BootstrapOptions(), profile: profile, at: Timestamp(rawValue: 1 << 50))
         }
         let directory = deployment.newPath()
-        try await world.runCLI(["cluster", "recover", adopted, "--data", directory], port: nil)
+        try await world.runCLI(["cluster", "recover", adopted, "--data", directory, "--resume"], port: nil)
         try await deployment.bootstrap(from: directory)
     }
 

@@ -5,6 +5,11 @@
 {{- if lt (int .Values.replicas) 3 }}
 {{- fail "replicas must be at least 3, so that the cluster keeps its majority while a node restarts" }}
 {{- end -}}
+{{- with .Values.restore.options }}
+{{- if eq (has "--hold" .) (has "--resume" .) }}
+{{- fail "restore.options needs either --hold, for a copy that must not call your services, or --resume, to replace the original" }}
+{{- end }}
+{{- end -}}
 # Allows one eviction, and only while every other node is ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -22,9 +22,11 @@ package enum RepairUndo {
             case .put(let space, let id, _):
                 body.append(.ofPartition(.delete(space, id: id)))
                 try saveItems(space, from: id, through: id)
+            case .delete(let space, let id):
+                try saveItems(space, from: id, through: id)
             case .deleteRange(let space, let from, let through):
                 try saveItems(space, from: from, through: through)
-            default: assertionFailure("a repair only writes items and deletes ranges")
+            default: assertionFailure("a repair only writes and deletes items")
             }
         }
         // A recovery then uses the repaired store as it is.
