@@ -8,6 +8,8 @@ import { View } from "./view.js"
 import { brief, count, duration, several, size } from "./words.js"
 
 const rowsMost = 1_000
+/** The table that the node adds to read-only queries. */
+const actorTable = { name: "apus_actor", sql: "The actor's key, state and run status (read-only)" }
 
 /** The actor's own database: its tables, and a field for SQL. Property: `actor` of the client. */
 export class ActorDatabase extends View {
@@ -62,11 +64,11 @@ export class ActorDatabase extends View {
       this.#mayWrite = false
       this.#perform(`SELECT * FROM "${name.replaceAll('"', '""')}" LIMIT 100`)
     }
-    const summary = schema.length === 0 ? "This actor has no tables."
+    const summary = schema.length === 0 ? "This actor has no tables of its own."
       : `${several(tables.length, "table")}, ${size(bytes)}`
     return h("div.cards.database",
       h("section.card", h("h2", "Database ", this.#description && h("small", summary)),
-        h("ul.tables", tables.map(({ name, sql }) =>
+        h("ul.tables", [...tables, actorTable].map(({ name, sql }) =>
           h("li", h("button", { title: sql, onclick: () => look(name) }, name)))),
         this.#form(),
         this.#error && h("p.error", { role: "alert" }, this.#error)),

@@ -6,7 +6,7 @@ import NIOHTTP1
 import TestSupport
 import Testing
 
-/// Executes `docs/operating/tenants.md` with the real `apus` and DuckDB.
+/// Executes `docs/operating/tenants.md` with the real `apus`.
 @Suite("The guide to reports, exports and erasure", .timeLimit(.minutes(10)))
 struct TenantGuideTests {
     private static let root: String = URL(filePath: #filePath).appending(path: "../../../../..").standardized
@@ -41,7 +41,9 @@ struct TenantGuideTests {
             try #require(blocks.count == 3)
 
             try await shell(blocks[0])
-            #expect(try await shell("cat revenue.csv") == "tenant,cents\norg-1,200\norg-10,14")
+            #expect(try await shell("tr -d '\\r' < revenue.csv") == "tenant,cents\norg-1,200\norg-10,14")
+            let visits = try await shell("tr -d '\\r' < visits.csv")
+            #expect(visits == "tenant,status,visits\norg-1,failed,1\norg-10,failed,1")
             #expect(try markers(of: "org-1", in: "backups") == Self.exported.union(Self.withheld))
             try await checkReports()
 
@@ -79,6 +81,15 @@ struct TenantGuideTests {
             let failing = "'SELECT abs(-9223372036854775807 - cents / 100) > 0 AS n FROM invoice LIMIT 1'"
             let output = try await shell("apus sql \(source) --kind clinic --csv \(failing)", status: 1)
             #expect(output.contains("clinic,org-10,1") && output.contains("cannot read clinic/org-1"))
+            let total = "--json --merge 'SELECT count(*) AS total FROM rows'"
+            #expect(
+                try await shell("apus sql \(source) --kind clinic \(total) \(failing) 2> log", status: 1)
+                    == "")
+
+            let states =
+                #""SELECT 1 FROM apus_actor WHERE json_extract(state, '$.note') LIKE 'MARK:org-10%'""#
+            #expect(
+                try await shell("apus sql \(source) --key '*' \(total) \(states) 2> log") == #"{"total":1}"#)
         }
         let token = "APUS_ACCESS_TOKEN=" + (try await world.createToken(#"{"may":["read"]}"#).secret)
         #expect(try await shell("\(token) apus runs owed").contains("omits the kinds visit"))
@@ -99,8 +110,8 @@ struct TenantGuideTests {
         let listing = try await shell(
             "apus actors export --key 'org-1/%' --states-only states > log; ls states")
         #expect(listing == "actors.jsonl")
-        let keys = try await shell(#"duckdb -csv -noheader -c "SELECT kind FROM 'states/actors.jsonl'""#)
-        #expect(keys == "clinic\nvisit")
+        let lines = try await shell("cat states/actors.jsonl").split(separator: "\n")
+        #expect(lines.map { Payload(String($0))["kind"]?.string } == ["clinic", "visit"])
         #expect(
             try await shell("apus actors export --kind clinic states", status: 1).contains("is not empty"))
         #expect(try await shell("apus actors delete --key 'org-1/%'").contains("undelivered messages"))
@@ -158,8 +169,7 @@ struct TenantGuideTests {
     private func shell(_ commands: String, status: Int32 = 0) async throws -> String {
         let setUp = """
             set -eo pipefail
-            python=$("$0/Scripts/python-env" Tests/Interop/reports/requirements.txt)
-            PATH=$(dirname "$1"):$(dirname "$python"):$PATH
+            PATH=$(dirname "$1"):$PATH
             cd "$2"
 
             """
