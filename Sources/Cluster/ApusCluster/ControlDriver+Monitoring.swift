@@ -27,8 +27,8 @@ extension ControlDriver {
         for node in map.slowNodes where !known.contains(node) {
             setup.logger.warning(
                 """
-                node \(node.rawValue) is slow, so the cluster moves work away from it; check its disk, CPU, \
-                memory and links to other nodes
+                node \(node.rawValue) is slow, so the cluster moves work away from it; check its disk's \
+                space and latency, and its CPU, memory and links to other nodes
                 """)
         }
         for node in known where !map.slowNodes.contains(node) && map[node] != nil {

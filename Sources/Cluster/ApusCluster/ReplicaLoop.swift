@@ -197,6 +197,7 @@ actor ReplicaLoop {
             waiting: (probeStartedAt ?? unsyncedBatches.first?.since).map { time - $0 },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
         lastTickTime = time
+        health.isLowOnDisk = store.isLowOnDisk
         recordDamageRelapses()
         if health.needsProbe(isMarkedSlow: isMarkedSlow) { probeDisk(at: time) }
         checkBootstrap()

@@ -13,6 +13,8 @@ package struct ScriptedEvent: Hashable, Sendable {
         case suspend(Int, micros: UInt64)
         /// Multiplies the machine's sync latency, which is normally 0.7 ms on average.
         case slowDisk(Int, factor: UInt64)
+        /// Leaves no room for replicas to catch up, or frees the disks again.
+        case fillDisks([Int], isFull: Bool)
         /// Adds a constant delay to each sync of the machines.
         case delaySyncs([Int], micros: UInt64)
         /// Starts the processes simultaneously.
@@ -68,6 +70,8 @@ extension Simulation {
         case .pause(let index): machines[index].process?.pausedUntil = settings.faultyMicros
         case .suspend(let index, let micros): machines[index].process?.pausedUntil = now + micros
         case .slowDisk(let index, let factor): machines[index].latencyFactor = factor
+        case .fillDisks(let indices, let isFull):
+            for index in indices { machines[index].freeSpace = isFull ? .exhausted : .ample }
         case .delaySyncs(let indices, let micros):
             for index in indices { machines[index].syncDelayMicros = micros }
         case .start(let indices):

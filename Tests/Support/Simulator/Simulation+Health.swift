@@ -86,6 +86,7 @@ extension Simulation {
             late: .microseconds(now - (health.lastTickAt ?? now)) - .microseconds(Self.tickMicros),
             waiting: (health.probe?.lowerBound ?? health.batchTimes.first).map { .microseconds(now - $0) })
         health.lastTickAt = now
+        health.meter.isLowOnDisk = machines[index].freeSpace != .ample
         let isMarked: Bool = process.client.map?.slowNodes.contains(node(index, seenBy: index)) ?? false
         if health.meter.needsProbe(isMarkedSlow: isMarked) { health.probe = now...now + syncMicros(index) }
         process.health = health

@@ -246,9 +246,11 @@ extension Simulation {
         }
         process.replication = ProcessReplicas(
             replicas, of: instance, times: partitions.map(\.time), timeOf: { $0.time })
-        if settings.storage != nil {
+        if settings.storage != nil || settings.measuresHealth {
             process.catchUp = CatchUpAdmission(
                 node: instance.node, logEnds: partitions.map(\.end.position), store: machines[index])
+        }
+        if settings.storage != nil {
             let damaged = partitions.indices.filter { partitions[$0].damage != nil }
             process.damagedAtStart = Set(damaged.map { PartitionID($0) })
             StorageFaults(simulation: self).reportDamage(on: machines[index])

@@ -3,10 +3,10 @@ import NIOHTTP1
 import Testing
 
 struct LowDiskTests {
-    /// With three replicas, the node that is low on disk stores every partition, so it also affects the
+    /// With three replicas, a node that is low on disk stores every partition, so it also affects the
     /// partitions that other nodes own.
-    @Test("A replica that is low on disk makes every owner reject new data")
-    func aReplicaThatIsLowOnDiskMakesEveryOwnerRejectNewData() async throws {
+    @Test("D430: writes continue beside one low disk, and are rejected beside two")
+    func writesNeedTwoDisksWithRoom() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(1))
         do { try await runScenario(deployment) } catch { Issue.record(error) }
         await deployment.remove()
@@ -35,14 +35,19 @@ struct LowDiskTests {
         for key in keys { try await expect(200, .PUT, "missed-\(key)") }
         deployment.diskReserveBytes = 1 << 60
         try await deployment.start([2])
-        try await deployment.awaitReplicas()
+        try await expect(507, .POST, "\(keys[0])/actions/perform")
+        for key in keys { try await expect(200, .PUT, "bypassed-\(key)") }
+        await deployment.crash([1])
+        try await deployment.start([1])
         for key in keys {
             try await expect(507, .POST, "\(key)/actions/perform")
             try await expect(200, .GET, key)
         }
         try await expect(200, .DELETE, keys[0])
         try await expect(507, .PUT, keys[0])
-        await deployment.crash([2])
+        await deployment.crash([1])
+        deployment.diskReserveBytes = 0
+        try await deployment.start([1])
         try await expect(200, .PUT, keys[0])
     }
 }

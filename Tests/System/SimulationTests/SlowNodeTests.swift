@@ -132,6 +132,54 @@ import Testing
         #expect(try Simulation.run(settings).acknowledgedCount > 0)
     }
 
+    /// Three replicas with a minimum of two, and disks that are full until `freed`.
+    private static func fullDisks(_ machines: [Int], seconds: UInt64, freed: UInt64) -> SimulationSettings {
+        var settings = slowThirdReplica(seconds: seconds, repair: 0)
+        settings.clientCount = 1
+        settings.script = [
+            ScriptedEvent(.fillDisks(machines, isFull: true), atMicros: faultStart),
+            ScriptedEvent(.fillDisks(machines, isFull: false), atMicros: freed * second),
+        ]
+        return settings
+    }
+
+    @Test("D430: two replicas commit without a full disk, which catches up once it has room")
+    func fullDiskIsBypassed() throws {
+        let settings = Self.fullDisks([2], seconds: 105, freed: 35)
+        let report = try Simulation.run(settings)
+        #expect(Self.times(report, .lostReplica, of: 2).count { $0 < 25 * Self.second } == 4)
+        let served = report.history.filter { (25..<34).contains($0.returnedAt / Self.second) }
+        #expect(Set(served.map(\.partition)).count == settings.partitionCount)
+        let returns = Self.times(report, .gainedReplica, of: 2)
+        #expect(returns.count == settings.partitionCount && returns.allSatisfy { $0 > 35 * Self.second })
+    }
+
+    @Test("D430: no replica leaves if two of three disks are full")
+    func twoFullDisksStayInSync() throws {
+        let report = try Simulation.run(Self.fullDisks([1, 2], seconds: 30, freed: 29))
+        #expect(report.lastUnderReplicatedAt < Self.faultStart)
+    }
+
+    @Test("D430: nothing is committed on one disk when a second replica fails", arguments: [0, 1])
+    func fullDiskAndFailureStopCommits(machine: Int) throws {
+        var settings = Self.fullDisks([2], seconds: 55, freed: 40)
+        settings.script.append(ScriptedEvent(.stop([machine]), atMicros: 28 * Self.second))
+        let report = try Simulation.run(settings)
+        #expect(!report.history.contains { (29..<40).contains($0.returnedAt / Self.second) })
+        #expect(report.history.contains { (40..<55).contains($0.returnedAt / Self.second) })
+    }
+
+    @Test("D430: a full disk and random faults break no invariant", arguments: 0..<4 as Range<UInt64>)
+    func fullDiskWithRandomFaults(seed: UInt64) throws {
+        var settings = SimulationSettings.swarm(seed: seed, copies: 3)
+        settings.inSyncMin = 2
+        settings.faultyMicros = 30 * Self.second
+        settings.measuresHealth = true
+        settings.script.append(
+            ScriptedEvent(.fillDisks([Int(seed % 3)], isFull: true), atMicros: Self.second))
+        #expect(try Simulation.run(settings).acknowledgedCount > 0)
+    }
+
     @Test("D47: a slow node takes replicas again when another node fails")
     func slowNodeReplacesFailedNode() throws {
         let failure = 30 * Self.second

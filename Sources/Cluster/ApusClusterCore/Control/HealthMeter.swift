@@ -1,4 +1,5 @@
-/// Computes a process's health from its sync latency, event loop delay, backlog and damage (D34, D35).
+/// Computes a process's health from its sync latency, event loop delay, backlog, damage and free disk space
+/// (D34, D35).
 ///
 /// Responding to probes does not prove that the disk works, so syncs are timed by the code that waits for
 /// them. A process whose disk stalls stops sending heartbeats, and is treated as failed.
@@ -31,7 +32,8 @@ package struct HealthMeter: Sendable {
     package static let failingRelapseCount: Int = 2
     /// How long after the last relapse all of them are forgotten: one hour.
     static let damageMemoryTicks: Int = 72_000
-    /// The score of a failing disk. The node is marked as slow if most other nodes are not slow.
+    /// The score of a disk that is failing or low on space. The node is marked as slow if most other nodes
+    /// are not slow.
     static let failingDiskScore: Int = Int(SlowNodeDetector.slowScore) + 2
 
     private var relapseCount: Int = 0
@@ -43,6 +45,9 @@ package struct HealthMeter: Sendable {
     private var idleTicks: Int = 0
     /// The size of the records that wait to be synced, replicated or applied.
     package private(set) var backlogBytes = 0
+    /// Whether the free disk space is below the reserve. Like a slow node, the node then yields its
+    /// partitions, and leaves the in-sync sets that have enough other replicas (D430).
+    package var isLowOnDisk: Bool = false
 
     package init() {}
 
@@ -86,7 +91,7 @@ package struct HealthMeter: Sendable {
         let slowness = Self.latencyThresholds.count(where: { longest >= $0 })
         let fullness = min(
             Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
-        return UInt8(max(slowness, fullness, isDiskFailing ? Self.failingDiskScore : 0))
+        return UInt8(max(slowness, fullness, isDiskFailing || isLowOnDisk ? Self.failingDiskScore : 0))
     }
 
     /// Returns whether to measure the disk with an extra sync, because it may be slow and is idle.

@@ -116,13 +116,19 @@ package struct FormatUpgrade: Sendable {
         }.map(\.id)
     }
 
-    /// Returns the partitions that have a replica on a connected member that is low on disk space.
+    /// Returns the partitions that need a replica on a connected member that is low on disk space. A bypassed
+    /// learner is not needed, and drops the records that do not fit (D430).
     package func partitionsLowOnDisk(in map: ClusterMap) -> Set<PartitionID> {
         let low = nodesLowOnDisk(in: map)
         guard !low.isEmpty else { return [] }
         let space = spaceLimits(in: map)
         let indices = map.partitions.indices.filter { index in
-            low.contains { map.partitions[index].includes($0) && !space.isRejected(index, by: $0, in: map) }
+            let partition: PartitionState = map.partitions[index]
+            let bypassed: [ReplicaID] = map.bypassedLearners(partition)
+            return low.contains { node in
+                partition.includes(node) && !bypassed.includes(node)
+                    && !space.isRejected(index, by: node, in: map)
+            }
         }
         return Set(indices.map { PartitionID($0) })
     }

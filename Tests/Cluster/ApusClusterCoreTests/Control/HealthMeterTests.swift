@@ -74,6 +74,15 @@ import Testing
         }
     }
 
+    @Test("D430: a node counts as slow while its disk is low on space")
+    func lowDiskCountsAsSlow() {
+        var meter = HealthMeter()
+        meter.isLowOnDisk = true
+        #expect(meter.health >= SlowNodeDetector.slowScore + 2 && !meter.isStalled)
+        meter.isLowOnDisk = false
+        #expect(meter.health == 0)
+    }
+
     @Test("D35: a pending sync affects the score, and a blocked disk stops heartbeats")
     func blockedDiskStopsHeartbeats() {
         #expect(meter(waiting: 600).health == 6)

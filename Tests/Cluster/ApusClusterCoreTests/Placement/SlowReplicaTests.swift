@@ -38,6 +38,19 @@ import Testing
         #expect(selection.moves.map(\.kind) == [.promote(plane.instance(2))])
     }
 
+    @Test("D430: a low disk blocks new data unless its replica is bypassed and has left the in-sync set")
+    func lowDiskBlocksOnlyIfNeeded() {
+        let status = FormatStatus(release: "1", supported: .v10, automatic: .v10)
+        var upgrade = FormatUpgrade(me: NodeID(rawValue: 3), status: status)
+        upgrade.setLowOnDisk(true)
+        var plane = Self.plane()
+        #expect(upgrade.partitionsLowOnDisk(in: plane.map) == [PartitionID(0)])
+        plane.changeInSync(0, .drop(plane.instance(3).replica))
+        #expect(upgrade.partitionsLowOnDisk(in: plane.map).isEmpty)
+        plane.declareDown(2)
+        #expect(upgrade.partitionsLowOnDisk(in: plane.map) == [PartitionID(0)])
+    }
+
     @Test("D47: a bypassed replica is needed after a failure, and to complete a move")
     func bypassedReplicaIsNeededAgain() {
         var plane = Self.plane(zones: ["", "", "", ""])
