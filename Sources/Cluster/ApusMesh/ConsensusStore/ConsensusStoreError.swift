@@ -30,7 +30,10 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
         case .readOnly(let path):
             "cannot write to \(path); give this user write permission or mount the volume read-write"
         case .full(let path):
-            "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
+            """
+            no disk space left for \(path), or no free inodes; free or add space and restart (no \
+            acknowledged data was lost)
+            """
         case .damaged(let path, let detail):
             """
             \(path) is damaged (\(detail)); restart the node to rebuild it from the other nodes

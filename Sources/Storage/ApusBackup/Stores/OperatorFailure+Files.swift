@@ -8,7 +8,7 @@ extension OperatorFailure {
         switch error as? StoreError {
         case .io(let operation, let path, let reason):
             .ended("\(operation) failed for \(path): \(reason); check the disk and the system log")
-        case .full(let path): .ended("no disk space left for \(path); free or add space")
+        case .full(let path): .ended("no disk space left for \(path), or no free inodes; free or add space")
         default: .ended("\(error)")
         }
     }

@@ -30,7 +30,10 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         case .readOnly(let path):
             "cannot write to \(path); give this user write permission or mount the volume read-write"
         case .full(let path):
-            "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
+            """
+            no disk space left for \(path), or no free inodes; free or add space and restart (no \
+            acknowledged data was lost)
+            """
         case .damaged(let what, let detail):
             """
             \(what) is damaged (\(detail)); restart a cluster member to rebuild it from the other \
