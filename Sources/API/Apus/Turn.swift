@@ -49,12 +49,15 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     var streams: any StreamSource { instance.streams }
 
     /// Sends an event to its subscribers and to all connections after the turn commits.
+    ///
+    /// An event larger than 512 KiB fails the turn.
     public mutating func broadcast<Payload>(
         _ event: KeyPath<Definition.Events, Event<Payload>>, _ payload: Payload
     ) {
         do {
             let table = DeclarationTable<Definition.Events>.shared
             let (name, payload) = (try table.name(event), try PayloadCoding.encode(payload))
+            try ConnectionLimits.checkSize(ofEvent: name, payload)
             effects.broadcasts.append((name, payload))
             if instance.connections != nil {
                 changeConnections { try $0.send(event: name, payload, to: .all) }

@@ -40,6 +40,14 @@ package final class BufferBudget: Sendable {
 
     package var totalBytes: Int { usedBytes.withLock { $0.reduce(0, +) } }
 
+    /// Whether half of the share for responses is in use. Output that can be sent later should then wait.
+    var isOutputCongested: Bool {
+        usedBytes.withLock { $0[Share.responses.rawValue] } >= limit(of: .responses) / 2
+    }
+
+    /// Small requests get a fifth of the budget, and the other two shares two fifths each.
+    private func limit(of share: Share) -> Int { max(1, bytesMax / 5) * (share == .small ? 1 : 2) }
+
     /// Returns whether a new buffer of this size would be admitted now, without reserving it.
     package func hasRoom(for bytes: Int, _ direction: Direction) -> Bool {
         var probe: BufferReservation = BufferReservation()
@@ -51,8 +59,7 @@ package final class BufferBudget: Sendable {
         let shrinking: Lease? = old.flatMap { bytes <= $0.bytes ? $0 : nil }
         let requestShare: Share = bytes > Self.smallBytesMax ? .large : .small
         let share: Share = shrinking?.share ?? (direction == .output ? .responses : requestShare)
-        // Small requests get a fifth of the budget, and the other two shares two fifths each.
-        let limit: Int = max(1, bytesMax / 5) * (share == .small ? 1 : 2)
+        let limit: Int = limit(of: share)
         // A WebSocket can accumulate many replies, so one connection's output needs a bound of its own.
         let isOversized: Bool = share == .responses && bytes > max(limit, 32 << 20)
         let own: Int = old.flatMap { $0.share == share ? $0.bytes : nil } ?? 0

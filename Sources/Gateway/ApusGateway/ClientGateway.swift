@@ -57,7 +57,7 @@ package final class ClientGateway: Sendable {
     ) async throws -> ClientGateway {
         // A node has already raised and divided the limit, but the gateway of a test has no file budget.
         _ = OpenFiles.raiseLimit()
-        let connections = ConnectionRegistry(limit: configuration.connectionsMax)
+        let connections = ConnectionRegistry(limit: configuration.connectionsMax, logger: logger)
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threadCount))
         var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]
         for loop in group.makeIterator() { inboxes[ObjectIdentifier(loop)] = LoopWorkQueue(loop: loop) }
@@ -75,18 +75,12 @@ package final class ClientGateway: Sendable {
                 .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
                 .childChannelInitializer { [inboxes] channel in
                     channel.eventLoop.makeCompletedFuture {
-                        guard connections.add(channel),
-                            let inbox = inboxes[ObjectIdentifier(channel.eventLoop)]
-                        else { throw ConnectionLimitReached() }
-                        try certificate?.secure(channel, within: configuration.deadlines.handshake)
-                        try Self.addHandlers(to: channel, context: context, inbox: inbox)
-                    }.flatMapError { error in
-                        // Send a 503 only if the connection limit is reached on a port without TLS. A TLS
-                        // client could not read the response before its handshake.
-                        guard error is ConnectionLimitReached, certificate == nil else {
-                            return channel.eventLoop.makeFailedFuture(error)
+                        guard let inbox = inboxes[ObjectIdentifier(channel.eventLoop)] else {
+                            throw ChannelError.operationUnsupported
                         }
-                        return Self.reject(channel)
+                        let isExcess: Bool = !connections.add(channel)
+                        try certificate?.secure(channel, within: configuration.deadlines.handshake)
+                        try Self.addHandlers(to: channel, context: context, inbox: inbox, isExcess: isExcess)
                     }
                 }
         }
@@ -159,24 +153,8 @@ package final class ClientGateway: Sendable {
         return SetupError("cannot listen on \(address): \(reason); free the address or choose another one")
     }
 
-    private struct ConnectionLimitReached: Error {}
-
-    /// Rejects a connection over the limit with an HTTP 503 response, and closes it.
-    private static func reject(_ channel: any Channel) -> EventLoopFuture<Void> {
-        let body: [UInt8] = GatewayResponse(.overloaded).body
-        var answer = ByteBuffer(
-            string: "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\n"
-                + "connection: close\r\ncontent-length: \(body.count)\r\n\r\n")
-        answer.writeBytes(body)
-        // Defer the write, because the channel becomes active only after the returned future completes.
-        channel.eventLoop.execute { [answer] in
-            channel.writeAndFlush(answer).whenComplete { _ in channel.close(promise: nil) }
-        }
-        return channel.eventLoop.makeSucceededFuture(())
-    }
-
     private static func addHandlers(
-        to channel: any Channel, context: GatewayContext, inbox: LoopWorkQueue
+        to channel: any Channel, context: GatewayContext, inbox: LoopWorkQueue, isExcess: Bool
     ) throws {
         let watch = ConnectionTimer(loop: channel.eventLoop, settings: context.configuration.deadlines)
         let activity = ActivityHandler(watch: watch)
@@ -191,7 +169,12 @@ package final class ClientGateway: Sendable {
         let decoding = ByteToMessageHandler(decoder)
         let sequencer = RequestSequencer()
         let handler = HTTPConnectionHandler(
-            gateway: context, inbox: inbox, activity: activity, sequencer: sequencer)
+            gateway: context, inbox: inbox, activity: activity, sequencer: sequencer, isExcess: isExcess)
+        guard !isExcess else {
+            // Omit the upgrade, so that the connection cannot become a WebSocket.
+            try channel.pipeline.syncOperations.addHandlers([activity, encoder, decoding, sequencer, handler])
+            return
+        }
         let activityBound = NIOLoopBound(activity, eventLoop: channel.eventLoop)
         let upgrader = WebSocketUpgrader(configuration: context.configuration) {
             channel, subprotocol, token in
@@ -213,51 +196,3 @@ package final class ClientGateway: Sendable {
 
 /// The event that every connection receives when the node begins to shut down.
 struct GatewayStopping: Sendable {}
-
-/// The open connections of a gateway.
-final class ConnectionRegistry: Sendable {
-    private struct State {
-        var channels: [ObjectIdentifier: any Channel] = [:]
-        var emptyPromise: EventLoopPromise<Void>?
-    }
-
-    private let limit: Int
-    private let state = Mutex(State())
-
-    init(limit: Int) { self.limit = limit }
-
-    var count: Int { state.withLock { $0.channels.count } }
-
-    /// Tracks a connection until it closes. Returns `false` if the connection limit has been reached.
-    func add(_ channel: any Channel) -> Bool {
-        let id = ObjectIdentifier(channel)
-        let isAdded = state.withLock { state in
-            guard state.channels.count < limit else { return false }
-            state.channels[id] = channel
-            return true
-        }
-        if isAdded { channel.closeFuture.whenComplete { _ in self.remove(id) } }
-        return isAdded
-    }
-
-    private func remove(_ id: ObjectIdentifier) {
-        let promise = state.withLock { state -> EventLoopPromise<Void>? in
-            state.channels[id] = nil
-            return state.channels.isEmpty ? state.emptyPromise.take() : nil
-        }
-        promise?.succeed()
-    }
-
-    var all: [any Channel] { state.withLock { Array($0.channels.values) } }
-
-    /// Returns a future that succeeds when all connections have closed.
-    func whenEmpty(on loop: any EventLoop) -> EventLoopFuture<Void> {
-        let promise = loop.makePromise(of: Void.self)
-        let isEmpty = state.withLock { state in
-            if !state.channels.isEmpty { state.emptyPromise = promise }
-            return state.channels.isEmpty
-        }
-        if isEmpty { promise.succeed() }
-        return promise.futureResult
-    }
-}

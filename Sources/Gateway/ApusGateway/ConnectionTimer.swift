@@ -20,16 +20,12 @@ final class ConnectionTimer {
 
     init(loop: any EventLoop, settings: ConnectionDeadlines.Settings) {
         self.loop = loop
-        deadlines = ConnectionDeadlines(settings: settings, now: Self.now(loop))
+        deadlines = ConnectionDeadlines(settings: settings, now: loop.uptime)
         arm()
     }
 
-    private static func now(_ loop: any EventLoop) -> Duration {
-        .nanoseconds(Int64(clamping: loop.now.uptimeNanoseconds))
-    }
-
     func record(_ activity: ConnectionDeadlines.Activity) {
-        deadlines.record(activity, now: Self.now(loop))
+        deadlines.record(activity, now: loop.uptime)
         arm()
     }
 
@@ -37,19 +33,19 @@ final class ConnectionTimer {
     func setHeartbeat(_ interval: Duration?) { deadlines.requestedHeartbeat = interval }
 
     func recordUpgrade() {
-        deadlines.recordUpgrade(now: Self.now(loop))
+        deadlines.recordUpgrade(now: loop.uptime)
         arm()
     }
 
     func setWriteState(pending: Bool) {
-        deadlines.setWriteState(pending: pending, now: Self.now(loop))
+        deadlines.setWriteState(pending: pending, now: loop.uptime)
         if pending { arm() }
     }
 
     /// Restarts the write timeout, or stops it if all output has been written.
     func recordWriteProgress(isComplete: Bool = false) {
         guard !isComplete else { return setWriteState(pending: false) }
-        deadlines.recordWriteProgress(now: Self.now(loop))
+        deadlines.recordWriteProgress(now: loop.uptime)
     }
 
     /// Disables the timer and releases the callbacks, which retain the connection.
@@ -63,7 +59,7 @@ final class ConnectionTimer {
     /// during a read or write would invalidate the state of the connection's handlers.
     private func checkDeadlines() {
         guard !isEnded else { return }
-        switch deadlines.check(now: Self.now(loop)) {
+        switch deadlines.check(now: loop.uptime) {
         case .wait: arm()
         case .ping:
             arm()
@@ -136,6 +132,10 @@ final class ActivityHandler: ChannelInboundHandler {
         activity = { _ in .handshake }
         context.fireChannelInactive()
     }
+}
+
+extension EventLoop {
+    var uptime: Duration { .nanoseconds(Int64(clamping: now.uptimeNanoseconds)) }
 }
 
 extension Channel {

@@ -30,6 +30,7 @@ final class EventStream: StreamedBody {
     var acceptsComment: Bool { true }
     var hasKnownLength: Bool { false }
     var bufferBytes: Int { 0 }
+    var hasFullChunk: Bool { output.readableBytes >= OutboundBudget.chunkBytes }
 
     /// Does not send the error to the client. The client reconnects after the stream ends, and that request
     /// fails if the cause persists.
@@ -48,7 +49,7 @@ final class EventStream: StreamedBody {
             if subscriptions.endDecoding(id, ticket: ticket) { append(event) }
         }
         guard case .event(let id, let pauses, let event) = delivery else { return nil }
-        switch subscriptions.handleEvent(event, id: id, pauses: pauses, outbound) {
+        switch subscriptions.handleEvent(event, id: id, pauses: pauses, &outbound, now: port.loop.uptime) {
         case .send: return present(event, id)
         case .pause(let token, let sends):
             gateway.service.abandon(token)

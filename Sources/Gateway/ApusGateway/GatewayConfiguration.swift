@@ -9,7 +9,7 @@ package struct GatewayConfiguration: Sendable {
     /// The number of processors that the process's cgroup and CPU affinity allow.
     package static var processorCount: Int { System.coreCount }
     /// The maximum number of client connections. The process's open file limit can lower it. Clients that
-    /// connect beyond the limit receive a 503 response.
+    /// connect beyond the limit receive a 503 response, except on the routes for probes and the cluster.
     package var connectionsMax = 20_000
     /// The length of the listen backlog.
     package var backlog: Int32 = 1024

@@ -41,6 +41,17 @@ struct GatewayResponse {
         body.append(UInt8(ascii: "}"))
     }
 
+    /// Has status 503, so that a load balancer tries another node.
+    static func connectionLimitReached(_ limit: Int) -> GatewayResponse {
+        let error = ActorError(
+            .nodeOverloaded,
+            "the node has reached its limit of \(limit) connections; use another node, or try again later",
+            metadata: ["limit": String(limit)])
+        var response = GatewayResponse(error)
+        response.status = .serviceUnavailable
+        return response
+    }
+
     init(_ reply: ActorReply) {
         status = .ok
         switch reply {

@@ -26,6 +26,9 @@ struct HTTPAdmission {
 
     /// Reserves memory for the request's head, or returns the response that rejects the request.
     func admitHead() -> GatewayResponse? {
+        if connection.isExcess, exchange.isTraffic {
+            return .connectionLimitReached(gateway.configuration.connectionsMax)
+        }
         if let rejection = rejection(ofBodyBytes: exchange.declaredBytes ?? 0, after: 0) { return rejection }
         guard exchange.reserveForHead(in: gateway.buffers) else { return GatewayResponse(.buffersFull) }
         // If the client waits for `100 Continue`, reject an invalid request before it sends the body.

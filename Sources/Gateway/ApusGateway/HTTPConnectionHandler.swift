@@ -18,6 +18,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     let inbox: LoopWorkQueue
     private let activity: ActivityHandler
     private let sequencer: RequestSequencer
+    /// Whether the connection is over the node's limit. It then serves only one probe or operator request.
+    let isExcess: Bool
     /// Called after each response, before the next request is received.
     var onResponseEnd: (ChannelHandlerContext) -> Void = { _ in }
     private(set) var context: ChannelHandlerContext?
@@ -35,8 +37,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private var unwrittenBytes: Int = 0
 
     init(
-        gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler, sequencer: RequestSequencer
+        gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler, sequencer: RequestSequencer,
+        isExcess: Bool
     ) {
+        self.isExcess = isExcess
         self.gateway = gateway
         self.inbox = inbox
         self.activity = activity
@@ -135,6 +139,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         switch event {
         case is GatewayStopping: apply(state.stop())
+        case is ConnectionEvicted:
+            respond(.connectionLimitReached(gateway.configuration.connectionsMax))
+            apply(.abort)
         case ChannelEvent.inputClosed:
             apply(state.inputClosed(waitsIndefinitely: pendingExchange?.awaitsCompletion ?? false))
         default: context.fireUserInboundEventTriggered(event)
@@ -143,7 +150,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let failure = error as? HTTPParserError {
-            if pendingExchange == nil { respond(GatewayResponse(ActorError(failure))) }
+            if pendingExchange == nil { respond(GatewayResponse(ActorError(failure, gateway.configuration))) }
         } else if error is IOError || error is ChannelError {
             // Close only on I/O errors. A failed WebSocket upgrade is served as an ordinary request.
             apply(.abort)
@@ -229,7 +236,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if case .result(let result, let then) = delivery { return then.value(result) }
         if let exchange = pendingExchange { return router(exchange).receive(delivery) }
         switch stream?.receive(delivery) {
-        case nil: break
+        case nil:
+            if case .event = delivery, (stream as? EventStream)?.hasFullChunk == true { batchEnded() }
         case .over(let error): endStream(error)
         case .tooSlow: apply(.abort)
         }
@@ -240,7 +248,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func respond(_ answer: GatewayResponse, closing: Bool = false) {
         guard let socket = activity.context else { return }
         let exchange = currentExchange
-        let keepAlive: Bool = exchange?.keepAlive == true && !gateway.drainTracker.hasBegun
+        let keepAlive: Bool = exchange?.keepAlive == true && !isExcess && !gateway.drainTracker.hasBegun
         guard state.beginResponse(keepAlive: keepAlive, closing: closing) else { return }
         var answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
         if answer.status == .unauthorized, let exchange, exchange.route == .success(.mcp) {

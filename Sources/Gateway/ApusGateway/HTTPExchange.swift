@@ -147,6 +147,12 @@ final class HTTPExchange {
 
     var query: Substring { uri.drop { $0 != "?" }.dropFirst() }
 
+    /// Whether the request is the work of a client, as opposed to a probe or the cluster's administration.
+    var isTraffic: Bool {
+        guard case .success(.admin(let match)) = route else { return true }
+        return match.definition.options.isTraffic
+    }
+
     /// Reserves memory for the head, and returns whether the declared body fits now. The body is reserved
     /// only as it arrives, so that a client cannot occupy the budget without sending anything.
     func reserveForHead(in budget: BufferBudget) -> Bool {
@@ -338,10 +344,16 @@ final class HTTPExchange {
 }
 
 extension ActorError {
-    init(_ failure: HTTPParserError) {
+    init(_ failure: HTTPParserError, _ configuration: GatewayConfiguration) {
         self =
             switch failure {
-            case .headerOverflow: ActorError(.headTooLarge, "the request headers are too large")
+            case .headerOverflow:
+                ActorError(
+                    .headTooLarge,
+                    """
+                    the request line and headers exceed the limit of \(configuration.headBytesMax) bytes or \
+                    \(configuration.headerFieldsMax) fields
+                    """, metadata: ["limit": String(configuration.headBytesMax)])
             case .invalidVersion: ActorError(.versionNotSupported, "only HTTP/1.0 and HTTP/1.1 are supported")
             default: .badRequest("the request is not valid HTTP/1.1")
             }

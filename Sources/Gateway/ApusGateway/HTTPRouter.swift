@@ -42,10 +42,7 @@ struct HTTPRouter {
     private func route() {
         let refusal: ActorError? = connection.admission(exchange).authenticationError
         if let refusal { return respond(GatewayResponse(refusal)) }
-        switch exchange.route {
-        case .success(.admin(let match)) where !match.definition.options.isTraffic: break
-        default: gateway.drainTracker.recordRequest()
-        }
+        if exchange.isTraffic { gateway.drainTracker.recordRequest() }
         switch exchange.route {
         case .failure(let refusal): respond(GatewayResponse(refusal))
         case .success(.connect):

@@ -55,6 +55,8 @@ struct DeliveryPort: Sendable {
     fileprivate let inbox: LoopWorkQueue
     fileprivate let receiver: NIOLoopBound<any DeliveryReceiver>
 
+    var loop: any EventLoop { inbox.loop }
+
     func post(_ delivery: Delivery) { inbox.post(delivery, to: receiver) }
 
     /// Returns a channel that delivers the parts of the streamed reply to request `id`.

@@ -248,7 +248,8 @@ extension ActorError.Code {
     public static let notOwner = Self(
         "node.not_owner", 421, retry: .shortly,
         "Send it to the node in `metadata.address`, or to any other node.")
-    /// The actor moved or was reloaded, or its owner could not commit for 10 s. The outcome is unknown.
+    /// The actor moved or was reloaded, its owner could not commit for 10 s, or a WebSocket had no room for
+    /// the reply. The outcome is unknown.
     public static let actorMoved = Self(
         "node.moved", 503, retry: .after(seconds: 1), "Retry with the same idempotency key.")
     /// The actor's partition has no owner or cannot reach its replicas, or the node is not ready for this

@@ -144,9 +144,26 @@ import Testing
             let second = try await running.connect()
             #expect(try await first.request("GET", "/healthz").status == 200)
             #expect(try await second.request("GET", "/healthz").status == 200)
-            let third = try await running.connect()
-            #expect(try await third.takeResponse().status == 503)
+            let rejection = try await running.connect().request("PUT", "/actors/counter/a")
+            #expect(rejection.status == 503 && rejection.body.contains("limit of 2 connections"))
+            await #expect(throws: (any Error).self) { _ = try await RawWebSocket(running) }
             #expect(try await first.request("GET", "/healthz").status == 200)
+        }
+    }
+
+    @Test("A node at its connection limit responds to probes, even among silent clients")
+    func fullNodeRespondsToProbes() async throws {
+        var configuration = GatewayConfiguration()
+        configuration.connectionsMax = 1
+        try await RunningGateway.with(configuration) { running in
+            var silent: [RawConnection] = []
+            for _ in 0..<40 { silent.append(try await running.connect()) }
+            #expect(try await silent[1].takeResponse().status == 503)
+            for path in ["/healthz", "/readyz", "/metrics"] {
+                let response = try await running.connect().request("GET", path)
+                #expect(response.status == 200 && response.headers["connection"] == "close")
+            }
+            #expect(try await silent[0].request("PUT", "/actors/counter/a").status == 201)
         }
     }
 

@@ -176,6 +176,7 @@ func counter(_ key: String...) -> ActorAddress {
     func slowSubscriberIsClosed() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.pendingBytesMax = 256 << 10
+        configuration.session.burstBytesMax = 512 << 10
         configuration.linger = .milliseconds(10)
         try await RunningGateway.with(configuration) { running in
             let slow = try await RawWebSocket(running), quick = try await RawWebSocket(running)

@@ -155,8 +155,7 @@ package struct ConnectionDraft: Sendable {
     )
         throws(ActorError)
     {
-        try ActorError.checkSize(
-            payload.count, "the event \"\(event)\"", limit: ConnectionLimits.eventBytesMax)
+        try ConnectionLimits.checkSize(ofEvent: event, payload)
         guard let recipients = recipients(audience) else { return }
         append(.value(ConnectionValue.event(event, payload), to: recipients))
     }
@@ -214,5 +213,12 @@ package struct ConnectionDraft: Sendable {
     package var changes: [ConnectionChange] {
         editedRecords.values.sorted { $0.ordinal < $1.ordinal }.map { .put($0) } + output
             + removedOrdinals.sorted().map { .remove(ordinal: $0) }
+    }
+}
+
+extension ConnectionLimits {
+    /// Applies the size limit of every event, whether subscribers or connections receive it.
+    package static func checkSize(ofEvent name: String, _ payload: [UInt8]) throws(ActorError) {
+        try ActorError.checkSize(payload.count, "the event \"\(name)\"", limit: eventBytesMax)
     }
 }

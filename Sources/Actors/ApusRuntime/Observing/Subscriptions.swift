@@ -20,18 +20,21 @@ struct Subscriber {
     func end(_ error: ActorError) { request.reply(.failure(error)) }
 
     /// Delivers an event and advances the cursor. `actorID` is nil if the actor is not in memory.
-    fileprivate mutating func send(_ payload: [UInt8], actorID: UInt64?) {
+    fileprivate mutating func send(_ payload: [UInt8], actorID: UInt64?, isPartial: Bool = false) {
         if let actorID, let cursor, cursor.actorID != actorID {
             self.cursor = EventCursor(actorID: actorID, number: 0)
         }
         cursor?.number += 1
-        request.yield(.event(Payload(payload), position: cursor?.description))
+        request.yield(.event(Payload(payload), position: cursor?.description, isPartial: isPartial))
     }
 }
 
 /// The subscribers to the actors of a partition. Until a subscription has started, it is one of the
 /// partition's open requests.
 final class Subscriptions {
+    /// The size at which a page of retained events ends.
+    private static let pageBytes: Int = 1 << 20
+
     private unowned let partition: OwnedPartition
     private let shard: Shard
     /// The subscribers by actor and event name. Empty tables are removed.
@@ -46,7 +49,8 @@ final class Subscriptions {
         noticeTimes = AccessNoticeTimes(knownSince: partition.startedAt)
     }
 
-    /// Sends the retained events, and then every later event (A40).
+    /// Sends the retained events, and then every later event (A40). If the retained events exceed a page, the
+    /// subscriber must subscribe again for the rest, so that it receives them no faster than it reads.
     func start(_ request: ShardRequest) {
         guard case .subscribe(let event) = request.request.operation else { return }
         let subscriber: Subscriber = Subscriber(request: request, event: event)
@@ -62,20 +66,36 @@ final class Subscriptions {
         let known =
             subscriber.resumePosition.flatMap(EventCursor.init).map { $0.actorID == actorID ? $0.number : 0 }
             ?? 0
+        let unread = retained.drop { $0.number <= known }
+        let page = Array(unread.prefix(pageLength(of: unread)))
+        let isPartial: Bool = page.count < unread.count
+        let lastNumber: UInt64 = retained.last?.number ?? 0
         // The retained events may be uncommitted. Wait until they are committed and published, so that the
         // subscriber receives each event exactly once (A12).
         let release = Release.callback { [partition] isCommitted in
             guard !request.isFinished else { return }
             guard isCommitted else { return subscriber.end(.moved) }
             var subscriber = subscriber
-            for (number, payload) in retained where number > known {
+            for (number, payload) in page {
                 subscriber.cursor = EventCursor(actorID: actorID, number: number - 1)
-                subscriber.send(payload, actorID: actorID)
+                subscriber.send(
+                    payload, actorID: actorID, isPartial: isPartial && number == page.last?.number)
             }
-            subscriber.cursor = EventCursor(actorID: actorID, number: retained.last?.number ?? 0)
+            guard !isPartial else { return }
+            subscriber.cursor = EventCursor(actorID: actorID, number: lastNumber)
             partition.subscriptions.add(subscriber)
         }
         shard.whenCommitted(partition, release)
+    }
+
+    private func pageLength(of events: ArraySlice<(number: UInt64, payload: [UInt8])>) -> Int {
+        guard shard.store.formatVersion.supports(.pagedEvents) else { return events.count }
+        var bytes: Int = 0
+        for (index, event) in events.enumerated() {
+            if bytes >= Self.pageBytes { return index }
+            bytes += event.payload.count
+        }
+        return events.count
     }
 
     private func startObserving(_ observer: Subscriber) {

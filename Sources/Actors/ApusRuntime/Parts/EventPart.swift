@@ -24,6 +24,11 @@ final class EventPart: ActorPart {
         }
     }
 
+    /// Returns the size of all events of a turn. A subscriber may have to buffer them at once (A42).
+    static func deliveredByteCount(of effects: TurnEffects) -> Int {
+        effects.broadcasts.reduce(0) { $0 + 48 + $1.event.utf8.count + $1.payload.count }
+    }
+
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         turn.broadcasts = effects.broadcasts
         turn.decisions = effects.decisions

@@ -106,6 +106,9 @@ struct TurnRunner {
             }
             if effects.concernsParts {
                 parts.visit { bytes += $0.byteCount(of: effects, host) }
+                try ActorError.checkSize(
+                    EventPart.deliveredByteCount(of: effects), "the total size of one turn's events",
+                    limit: RecordAdmission.turnBytesMax)
                 try checkSize(bytes, returning: value)
                 if !effects.messages.isEmpty {
                     try parts.queues.checkRoom(

@@ -6,6 +6,8 @@
 package enum FormatFeature: Hashable, Sendable, CaseIterable {
     /// A value that a job emits publishes its blobs.
     case emittedBlobs
+    /// A subscriber receives retained events in pages.
+    case pagedEvents
     /// A connection stores the digest of its claims.
     case connectionClaims
     /// The partition map stores the first message era.

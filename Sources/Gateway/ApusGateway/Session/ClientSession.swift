@@ -30,6 +30,7 @@ package struct ClientSession: Sendable {
     package var subscriptions = SubscriptionTable()
     package var streams = OutboundStreams()
     package var outbound: OutboundBudget
+    private var replyWindow: ReplyWindow
     private var isReadingPaused = false
     /// The IDs of the pending routing map requests. A stopping node does not wait for these requests.
     private var mapRequests: Set<UInt64> = []
@@ -39,9 +40,19 @@ package struct ClientSession: Sendable {
         self.node = node
         inFlight = RequestTable(limits: limits)
         outbound = OutboundBudget(limits: limits)
+        replyWindow = ReplyWindow(bytesMax: limits.expectedReplyBytesMax)
     }
 
     package var hasReceivedHello: Bool { session != nil }
+
+    /// Returns whether a frame can be handled now. A request waits until its reply has room (A430).
+    package func mayReceive(_ frame: ClientFrame) -> Bool {
+        guard case .request = frame, !isStopping else { return true }
+        return !outbound.isFull && replyWindow.hasRoom(activeCount: inFlight.activeCount)
+    }
+
+    /// Records that no frame waits. If no request is active either, the next one starts a new burst.
+    package mutating func recordEmptyBacklog() { if inFlight.activeCount == 0 { replyWindow.reset() } }
 
     /// Handles one client frame. `bytes` is the size of the message that carried it.
     package mutating func receive(_ frame: ClientFrame, bytes: Int = 0) -> Directive {
@@ -134,7 +145,8 @@ package struct ClientSession: Sendable {
     }
 
     /// Completes a request. Returns `false` if the client no longer waits for it.
-    package mutating func completeRequest(id: UInt64) -> Bool {
+    package mutating func completeRequest(id: UInt64, replyBytes: Int = 0) -> Bool {
+        replyWindow.recordReply(bytes: replyBytes)
         streams.remove(id)
         return inFlight.remove(id) != nil
     }
@@ -158,7 +170,9 @@ package struct ClientSession: Sendable {
     /// cancellations and other requests.
     package mutating func pauseExpired() {
         // Keep the backpressure if the client is not reading its responses.
-        if outbound.isLow { inFlight.markAllWaiting() }
+        guard outbound.isLow else { return }
+        inFlight.markAllWaiting()
+        replyWindow.widen()
     }
 
     /// Rejects all further requests. The connection can close when `isDrained` is true.
@@ -178,9 +192,9 @@ package struct ClientSession: Sendable {
     }
 
     package mutating func handleEvent(
-        _ event: EventDelivery, id: UInt64, pauses: Int
+        _ event: EventDelivery, id: UInt64, pauses: Int, now: @autoclosure () -> Duration = .zero
     ) -> SubscriptionTable.EventDecision {
-        subscriptions.handleEvent(event, id: id, pauses: pauses, outbound)
+        subscriptions.handleEvent(event, id: id, pauses: pauses, &outbound, now: now())
     }
 
     /// Returns the paused subscriptions that can now resume.

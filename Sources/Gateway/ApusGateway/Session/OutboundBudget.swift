@@ -1,12 +1,17 @@
 /// Tracks a connection's output that has not been written to the socket yet.
 ///
-/// When the budget is full, the connection stops reading requests, which limits the number of replies. Events
-/// cannot be slowed down in this way, so an event that arrives while the budget is full closes the connection
-/// (A42).
+/// When the budget is full, the connection starts no more requests. Events cannot be slowed down in this way,
+/// so they may exceed the budget for as long as the socket keeps accepting output (A42).
 package struct OutboundBudget: Sendable {
+    /// The size at which a connection offers its output to the socket without waiting for the end of a batch.
+    /// Apart from this much, `pendingBytes` is therefore output that the socket has refused.
+    static let chunkBytes: Int = 256 << 10
+
     private let limits: SessionLimits
     package private(set) var pendingBytes = 0
     package private(set) var pendingFrames = 0
+    /// When an event first found the budget full. Any progress of the socket resets it.
+    private var fullSince: Duration?
 
     package init(limits: SessionLimits) { self.limits = limits }
 
@@ -19,6 +24,18 @@ package struct OutboundBudget: Sendable {
         pendingBytes <= limits.pendingBytesMax / 2 && pendingFrames <= limits.pendingFramesMax / 2
     }
 
+    /// Returns whether more output fits. Any size fits until the budget is full.
+    package func hasRoom(for bytes: Int) -> Bool { !isFull || pendingBytes + bytes <= limits.burstBytesMax }
+
+    /// Records the arrival of an event, and returns whether the socket has long refused a full budget.
+    mutating func recordEvent(now: () -> Duration) -> Bool {
+        guard isFull else { return false }
+        let time: Duration = now()
+        let since: Duration = fullSince ?? time
+        fullSince = since
+        return time - since >= limits.stallMax
+    }
+
     package mutating func recordWrite(bytes: Int) {
         pendingBytes += bytes
         pendingFrames += 1
@@ -26,6 +43,7 @@ package struct OutboundBudget: Sendable {
 
     /// Records that frames were written to the socket.
     package mutating func recordFlush(bytes: Int, frames: Int) {
+        if frames > 0 { fullSince = nil }
         pendingBytes = max(0, pendingBytes - bytes)
         pendingFrames = max(0, pendingFrames - frames)
     }

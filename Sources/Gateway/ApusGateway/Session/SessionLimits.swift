@@ -8,7 +8,7 @@ package struct SessionLimits: Hashable, Sendable {
     package var waitingMax = 16_384
     /// The maximum total size of the waiting requests, in bytes.
     package var waitingBytesMax = 1 << 30
-    /// How long reading may stay paused by `inFlightMax`. After this time, the active requests are
+    /// How long reading may stay paused by active requests. After this time, the active requests are
     /// reclassified as waiting, so that reading can resume.
     package var pauseMax: Duration = .milliseconds(250)
     /// The maximum number of subscriptions. More are rejected with `session.too_many_subscriptions`.
@@ -17,11 +17,16 @@ package struct SessionLimits: Hashable, Sendable {
     package var streamsMax = 1024
     /// The maximum number of pending map requests. More are rejected with `node.overloaded`.
     package var mapRequestsMax = 4
-    /// The maximum size of the output that has not reached the socket, in bytes. At this limit, reading
-    /// pauses, and any new event other than `@changes` closes the connection (A42).
+    /// The size of the output that has not reached the socket at which requests and `@changes` pause.
     package var pendingBytesMax = 1 << 20
     /// The maximum number of unwritten frames, enforced like `pendingBytesMax`.
     package var pendingFramesMax = 1024
+    /// The maximum size of the output that has not reached the socket. It exceeds the events of one turn.
+    package var burstBytesMax: Int = 24 << 20
+    /// How long the socket may accept nothing at `pendingBytesMax` before an event closes the connection.
+    package var stallMax: Duration = .seconds(10)
+    /// The expected total size of the replies to the active requests at which further requests wait.
+    package var expectedReplyBytesMax: Int = 4 << 20
     /// The maximum size of a reassembled WebSocket message.
     package var messageBytesMax = 1 << 20
 

@@ -51,11 +51,11 @@ package struct SubscriptionTable: Sendable {
 
     /// Decides whether to send or drop an event, pause its subscription, or close the connection.
     ///
-    /// If the client reads too slowly, a `@changes` subscription is paused, because changes can be merged and
-    /// delivered later. Pausing any other subscription would lose events, so the connection is closed
-    /// instead.
+    /// `@changes` pause as soon as the client falls behind, because they can be merged and delivered later.
+    /// A pause can lose other events, so they are sent for as long as they fit and the client reads (A42).
     package mutating func handleEvent(
-        _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
+        _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: inout OutboundBudget,
+        now: @autoclosure () -> Duration
     ) -> EventDecision {
         guard let current = subscriptions[id], current.request.pauseCount == pauses, let token = current.token
         else { return .drop }
@@ -63,10 +63,16 @@ package struct SubscriptionTable: Sendable {
             _ = remove(id)
             return .end(ending)
         }
-        guard event.event == ClientWire.changesEvent else {
-            return outbound.isFull ? .close(.slowReader) : .send
+        let sends: Bool
+        if event.event == ClientWire.changesEvent {
+            sends = !outbound.isFull && !isBusy(id)
+        } else {
+            let isStalled: Bool = outbound.recordEvent(now: now)
+            if isStalled { return .close(.slowReader) }
+            sends = outbound.hasRoom(for: event.payload.bytes.count)
+            // Only a retained event has a position from which its subscription can resume.
+            guard event.position != nil else { return sends ? .send : .close(.slowReader) }
         }
-        let sends = !outbound.isFull && !isBusy(id)
         if sends { subscriptions[id]?.request.lastPosition = event.position }
         guard !sends || event.isPartial else { return .send }
         subscriptions[id]?.token = nil

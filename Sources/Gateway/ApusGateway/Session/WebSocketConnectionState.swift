@@ -25,22 +25,30 @@ package struct WebSocketConnectionState<Frame> {
     /// Whether the channel has asked for a read that has not started.
     package var isReadPending: Bool = false
     private var heldFrames: ArraySlice<(frame: Frame, bytes: Int)> = []
+    package private(set) var heldBytes: Int = 0
 
     package init() {}
 
     package var isOpen: Bool { phase == .open }
     package var mayWrite: Bool { !isReading && phase != .closed }
-    package var heldBytes: Int { heldFrames.reduce(0) { $0 + $1.bytes } }
+    package var holdsFrames: Bool { !heldFrames.isEmpty }
 
-    /// Holds a frame until the pending authorization ends. Returns `false` if none is pending.
-    package mutating func hold(_ frame: Frame, bytes: Int) -> Bool {
-        if awaitsAuth { heldFrames.append((frame, bytes)) }
-        return awaitsAuth
+    /// Holds a frame behind a pending authorization or earlier frames, or until the session has room for it.
+    /// Returns `false` if the frame can be performed now.
+    package mutating func hold(_ frame: Frame, bytes: Int, hasRoom: Bool = true) -> Bool {
+        guard awaitsAuth || holdsFrames || !hasRoom else { return false }
+        heldFrames.append((frame, bytes))
+        heldBytes += bytes
+        return true
     }
 
     /// Removes and returns the oldest held frame, if it can be performed now.
-    package mutating func takeHeldFrame() -> (frame: Frame, bytes: Int)? {
-        guard !awaitsAuth, let held = heldFrames.popFirst() else { return nil }
+    package mutating func takeHeldFrame(
+        hasRoom: (Frame) -> Bool = { _ in true }
+    ) -> (frame: Frame, bytes: Int)? {
+        guard !awaitsAuth, let held = heldFrames.first, hasRoom(held.frame) else { return nil }
+        heldFrames.removeFirst()
+        heldBytes -= held.bytes
         // A slice keeps its removed elements alive.
         if heldFrames.isEmpty { heldFrames = [] }
         return held
@@ -51,7 +59,7 @@ package struct WebSocketConnectionState<Frame> {
         guard isReadPending else { return .nothing }
         // While closing, keep reading and discarding input to detect the peer's close.
         if isOpen, awaitsAuth { return .nothing }
-        if isOpen, !hasRoom() { return .pause }
+        if isOpen, holdsFrames || !hasRoom() { return .pause }
         isReadPending = false
         return .read
     }
@@ -61,7 +69,7 @@ package struct WebSocketConnectionState<Frame> {
         guard isOpen else { return false }
         phase = .closing
         isReading = false
-        heldFrames = []
+        discardHeldFrames()
         return true
     }
 
@@ -69,6 +77,11 @@ package struct WebSocketConnectionState<Frame> {
     /// client sends a close frame first if it still reads.
     package mutating func disconnect() {
         phase = .closed
+        discardHeldFrames()
+    }
+
+    private mutating func discardHeldFrames() {
         heldFrames = []
+        heldBytes = 0
     }
 }

@@ -39,6 +39,7 @@ struct WebSocketCodec {
     var isInsideMessage: Bool { assembler.isInsideMessage }
     var fragmentBytes: Int { message.count }
     var hasOutput: Bool { outputFrames > 0 }
+    var hasFullChunk: Bool { output.readableBytes >= OutboundBudget.chunkBytes }
 
     mutating func receive(_ frame: WebSocketFrame) -> Input {
         let decision = assembler.receive(

@@ -31,6 +31,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
     var pendingDeliveries: Int = 0
     /// The timer that limits how long reading stays paused.
     private var pauseTimer: Scheduled<Void>?
+    private var pauseDeadline: NIODeadline?
 
     init(
         gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler,
@@ -99,6 +100,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
         codec.discardFragments()
         decoder.discardsInput = true
         pauseTimer.take()?.cancel()
+        pauseDeadline = nil
     }
 
     private func currentActivity() -> ConnectionDeadlines.Activity {
@@ -145,9 +147,23 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
         guard state.isOpen else { return }
         let isIntercepted = review?.intercept(delivery) ?? false
         if !isIntercepted { dispatcher.receive(delivery) }
+        if codec.hasFullChunk { flush() }
     }
 
-    func batchEnded() { flush() }
+    func batchEnded() {
+        performHeldFrames()
+        flush()
+        if !state.holdsFrames { session.recordEmptyBacklog() }
+    }
+
+    private func performHeldFrames() {
+        guard state.holdsFrames else { return }
+        let didPerform: Bool = dispatcher.performHeldFrames()
+        guard didPerform, state.isOpen else { return }
+        reserveInput()
+        // A pong may be waiting behind the held frames, so their progress counts as input.
+        activity.timer.record(currentActivity())
+    }
 
     // MARK: Output
 
@@ -191,6 +207,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
         if state.isOpen {
             subscriptions.resume()
             requests.sendStreams()
+            performHeldFrames()
             if codec.hasOutput { flush() }
         }
         resumeReading()
@@ -208,19 +225,28 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
         case .nothing: break
         case .pause: startPauseTimer(on: context.eventLoop)
         case .read:
-            pauseTimer.take()?.cancel()
+            // Leave the timer running, because a cancellation searches all timers of the event loop.
+            pauseDeadline = nil
             context.read()
         }
     }
 
     private func startPauseTimer(on loop: any EventLoop) {
+        let deadline = pauseDeadline ?? loop.now + TimeAmount(gateway.configuration.session.pauseMax)
+        pauseDeadline = deadline
         guard pauseTimer == nil else { return }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        pauseTimer = loop.scheduleTask(in: TimeAmount(gateway.configuration.session.pauseMax)) {
-            bound.value.pauseTimer = nil
-            bound.value.session.pauseExpired()
-            bound.value.resumeReading()
+        pauseTimer = loop.scheduleTask(deadline: deadline) { bound.value.pauseTimerFired(at: deadline) }
+    }
+
+    private func pauseTimerFired(at deadline: NIODeadline) {
+        pauseTimer = nil
+        if pauseDeadline == deadline {
+            pauseDeadline = nil
+            session.pauseExpired()
+            performHeldFrames()
         }
+        flush()
     }
 
     // MARK: Closing
@@ -250,6 +276,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection
         case is GatewayStopping:
             session.stop()
             requests.endStreams()
+            performHeldFrames()
             flush()
         case ChannelEvent.inputClosed: abort()
         default: context.fireUserInboundEventTriggered(event)

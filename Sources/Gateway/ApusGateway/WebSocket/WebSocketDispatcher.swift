@@ -7,10 +7,22 @@ struct WebSocketDispatcher {
     let connection: WebSocketConnectionHandler
     private var access: AccessGate { connection.gateway.access }
 
-    /// Performs a frame, or holds it while an earlier frame awaits authorization.
+    /// Performs a frame, or holds it while an earlier frame waits or its reply has no room.
     func receive(_ frame: ClientFrame, bytes: Int) {
         let frame: ClientFrame = connection.gateway.configuration.kindAliases.resolve(frame)
-        if !connection.state.hold(frame, bytes: bytes) { perform(frame, bytes: bytes) }
+        let isHeld = connection.state.hold(frame, bytes: bytes, hasRoom: connection.session.mayReceive(frame))
+        if !isHeld { perform(frame, bytes: bytes) }
+    }
+
+    /// Performs the held frames that need not wait any longer. Returns whether there were any.
+    @discardableResult
+    func performHeldFrames() -> Bool {
+        var didPerform: Bool = false
+        while let held = connection.state.takeHeldFrame(hasRoom: { connection.session.mayReceive($0) }) {
+            perform(held.frame, bytes: held.bytes)
+            didPerform = true
+        }
+        return didPerform
     }
 
     func receive(_ delivery: Delivery) {
@@ -24,7 +36,7 @@ struct WebSocketDispatcher {
         case .verdict(let verdict, let then):
             connection.state.awaitsAuth = false
             then.value(verdict)
-            while let held = connection.state.takeHeldFrame() { perform(held.frame, bytes: held.bytes) }
+            performHeldFrames()
             connection.reserveInput()
         case .document, .response, .result, .review: break
         }

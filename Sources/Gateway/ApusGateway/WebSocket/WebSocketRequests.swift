@@ -82,7 +82,16 @@ struct WebSocketRequests {
             result = .success(.output(output.adding(names, as: "ignored")))
         }
         release(id)
-        if connection.session.completeRequest(id: id) { send(result, id: id) }
+        let bytes: Int = if case .success(let reply) = result { reply.payloadBytes } else { 0 }
+        guard connection.session.completeRequest(id: id, replyBytes: bytes) else { return }
+        send(hasRoom(forReplyBytes: bytes) ? result : .failure(.replyDiscarded), id: id)
+    }
+
+    /// Replies can be larger than their window assumed. One that does not fit fails alone, instead of
+    /// exhausting the node's budget, which would close the connection (A430).
+    private func hasRoom(forReplyBytes bytes: Int) -> Bool {
+        guard bytes > BufferBudget.uncountedBytesMax, connection.session.outbound.isFull else { return true }
+        return connection.session.outbound.hasRoom(for: bytes) && !gateway.buffers.isOutputCongested
     }
 
     private func send(_ result: Result<ActorReply, ActorError>, id: UInt64) {
@@ -157,4 +166,21 @@ struct WebSocketRequests {
         connection.requestState.mapTasks[id] = nil
         if connection.session.completeMapRequest(id: id) { send(result.map(ActorReply.document), id: id) }
     }
+}
+
+extension ActorReply {
+    fileprivate var payloadBytes: Int {
+        switch self {
+        case .created(_, let payload), .document(let payload), .output(let payload), .completed(let payload):
+            payload.bytes.count
+        case .accepted, .timedOut, .destroyed: 0
+        }
+    }
+}
+
+extension ActorError {
+    /// The request has been executed, so this needs the code that makes clients resend it with its identity.
+    fileprivate static let replyDiscarded: ActorError = ActorError(
+        .actorMoved,
+        "the reply was discarded because the connection has too many unread replies; resend the request")
 }

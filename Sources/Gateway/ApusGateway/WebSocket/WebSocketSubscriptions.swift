@@ -55,7 +55,9 @@ struct WebSocketSubscriptions {
     }
 
     func receive(_ event: EventDelivery, _ id: UInt64, _ pauses: Int) {
-        switch connection.session.handleEvent(event, id: id, pauses: pauses) {
+        switch connection.session.handleEvent(
+            event, id: id, pauses: pauses, now: connection.inbox.loop.uptime)
+        {
         case .send: present(event, id)
         case .pause(let token, let sends):
             gateway.service.abandon(token)

@@ -109,8 +109,8 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         expect(session.mayRead())
     }
 
-    @Test("A42: an event for a full buffer closes the connection; replies only stop the reading")
-    func eventOverflowClosesConnection() {
+    @Test("A42: an event closes the connection only after the socket has long refused a full buffer")
+    func stalledSocketClosesConnection() {
         var limits = SessionLimits()
         limits.pendingBytesMax = 100
         var session = openSession(limits)
@@ -118,23 +118,58 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
         #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .drop)
         #expect(session.handleEvent(Self.ending, id: 2, pauses: 0) == .drop)
-        session.outbound.recordWrite(bytes: 100)
-        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
+        for _ in 0..<2 { session.outbound.recordWrite(bytes: 100) }
         expect(!session.mayRead())
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0, now: .seconds(20)) == .send)
         session.outbound.recordFlush(bytes: 100, frames: 1)
-        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
-        expect(session.mayRead())
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0, now: .seconds(40)) == .send)
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0, now: .seconds(49)) == .send)
+        let last = session.handleEvent(Self.event("e"), id: 1, pauses: 0, now: .seconds(50))
+        #expect(last == .close(.slowReader))
     }
 
-    @Test("A42: reaching the frame limit also closes the connection")
-    func frameLimitClosesConnection() {
+    @Test("A42: at the limit of a burst, a retained event pauses and another event closes the connection")
+    func burstIsLimited() {
         var session = openSession()
         subscribe(&session, id: 1, as: 1)
-        for _ in 0..<1024 {
-            #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
-            session.outbound.recordWrite(bytes: 10)
+        subscribe(&session, id: 2, as: 2)
+        for _ in 0..<3_000 { session.outbound.recordWrite(bytes: 10) }
+        #expect(session.handleEvent(Self.event("e", at: "1.1"), id: 1, pauses: 0) == .send)
+        session.outbound.recordWrite(bytes: SessionLimits().burstBytesMax)
+        let retained = session.handleEvent(Self.event("e", at: "1.2"), id: 1, pauses: 0)
+        #expect(retained == .pause(RequestToken(rawValue: 1), sends: false))
+        #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .close(.slowReader))
+        session.outbound.recordFlush(bytes: session.outbound.pendingBytes, frames: 3_001)
+        expect(session.takeResumable().map(\.lastPosition) == ["1.1"])
+    }
+
+    @Test("A430: small replies and slow requests widen the window of a burst, and large replies narrow it")
+    func windowFollowsReplies() {
+        var session = openSession()
+        var ids: Range<UInt64> = 0..<0
+        func fill() -> Int {
+            ids = ids.upperBound..<ids.upperBound
+            while ids.count < 1_000, session.mayReceive(.request(id: ids.upperBound, Self.call)) {
+                _ = session.receive(.request(id: ids.upperBound, Self.call))
+                ids = ids.lowerBound..<ids.upperBound + 1
+            }
+            return ids.count
         }
-        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
+        var counts: [Int] = [fill()]
+        expect(session.mayReceive(.ping(id: 1)))
+        session.pauseExpired()
+        counts.append(fill())
+        for bytes in [10, 4 << 20] {
+            for id in ids { _ = session.completeRequest(id: id, replyBytes: bytes) }
+            counts.append(fill())
+        }
+        for id in ids { _ = session.completeRequest(id: id, replyBytes: 4 << 20) }
+        session.recordEmptyBacklog()
+        counts.append(fill())
+        for id in ids { _ = session.completeRequest(id: id) }
+        session.outbound.recordWrite(bytes: 1 << 20)
+        counts.append(fill())
+        #expect(counts == [16, 32, 1_000, 2, 16, 0])
     }
 
     @Test("A slow reader of changes is paused and resumes after its last position")

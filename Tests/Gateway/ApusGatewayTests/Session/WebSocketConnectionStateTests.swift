@@ -27,6 +27,18 @@ import Testing
         #expect(!isHeld && state.heldBytes == 0)
     }
 
+    @Test("A frame without room pauses reading, and later frames wait behind it")
+    func frameWaitsForRoom() {
+        var state = State()
+        state.isReadPending = true
+        let areHeld = [state.hold(1, bytes: 10, hasRoom: false), state.hold(2, bytes: 10)]
+        var actions = [state.nextRead(hasRoom: true)]
+        let frames = [false, true, true].map { hasRoom in state.takeHeldFrame { _ in hasRoom }?.frame }
+        actions.append(state.nextRead(hasRoom: true))
+        #expect(areHeld == [true, true] && frames == [nil, 1, 2])
+        #expect(actions == [.pause, .read])
+    }
+
     @Test("A read waits for authorization and for room, and starts once")
     func readWaits() {
         var state = Self.authorizing()

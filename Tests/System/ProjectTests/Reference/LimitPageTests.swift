@@ -61,6 +61,7 @@ struct LimitPageTests {
             Limit("Highest message priority", Int(MessageOptions.priorityMax)),
             Limit("Deduplication key of a message", bytes: MessageOptions.keyBytesMax),
             Limit("Messages sent by one turn", QueuePart.messagesPerRecordMax),
+            Limit("Total size of those messages to other actors", bytes: RecordedValue.bytesMax),
             Limit(
                 "One message or call input to another actor, or output of `workflow.call` or `turn.call`",
                 bytes: ActorMessage.payloadBytesMax),
@@ -71,6 +72,8 @@ struct LimitPageTests {
                 bytes: HostSettings().queueBacklogBytesMax, "--max-queue-size"),
             Limit("Memory of a node for pending messages", bytes: HostSettings().outboxMemoryBytesMax),
             Limit("Undelivered messages in a description", UndeliveredMessages.recentCountMax),
+            Limit("One event", bytes: ConnectionLimits.eventBytesMax),
+            Limit("All events of one turn", bytes: RecordAdmission.turnBytesMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
             Limit("Blob", bytes: Blob.bytesMax),
             Limit("Unfinished client uploads per actor", BlobPart.clientUploadsMax),
@@ -96,7 +99,6 @@ struct LimitPageTests {
             Limit("Tags per connection", ConnectionLimits.tagsMax),
             Limit("One tag", bytes: ConnectionLimits.tagBytesMax),
             Limit("Reason for closing a connection", bytes: ConnectionLimits.reasonBytesMax),
-            Limit("One event of a kind that accepts connections", bytes: ConnectionLimits.eventBytesMax),
             Limit("Events stored for replay", options.replayEventsMax, "ConnectionOptions.replayEventsMax"),
             Limit("Total size of those events", bytes: ConnectionLimits.replayBytesMax),
             Limit("One signal", bytes: ConnectionLimits.signalBytesMax),
@@ -185,7 +187,7 @@ struct LimitPageTests {
             Limit("Requests waiting for a reply or a run per WebSocket", gateway.session.waitingMax),
             Limit("Subscriptions per WebSocket", gateway.session.subscriptionsMax),
             Limit("Open streams per WebSocket", gateway.session.streamsMax),
-            Limit("Unread data buffered per WebSocket", bytes: gateway.session.pendingBytesMax),
+            Limit("Unread data buffered per WebSocket", bytes: gateway.session.burstBytesMax),
             Limit("Client connections per node, if the open file limit allows", gateway.connectionsMax),
         ]
     }
