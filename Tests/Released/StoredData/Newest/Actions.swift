@@ -40,11 +40,14 @@ struct Teller: DurableActor {
             let stored = Move.expect("completed | +payout | \(diary.joined())", kind: "teller")
             let lines = (diary + ["booked"]).joined(separator: " ")
             guard work != "changed" else { return interruptedScenarios(stored: stored) }
-            let finished = Move.expect("completed | +payout =+payout | \(lines)", kind: "teller")
+            let mayBeInterrupted = isRolling && work == "calling"
+            let booked = Move.expect("completed | +payout =+payout | \(lines)", kind: "teller")
+            let finished = mayBeInterrupted ? unrepeated(diary) : booked
             return [
                 Scenario(
                     "caller", work, fill: [.create, stored],
-                    check: [.expect("completed | +payout =+payout | "), finished]),
+                    check: mayBeInterrupted
+                        ? [finished] : [.expect("completed | +payout =+payout | "), finished]),
                 Scenario(
                     "teller", "fired-\(work)", fill: [.action("fire", work), stored], check: [finished]),
                 Scenario(
@@ -60,11 +63,7 @@ struct Teller: DurableActor {
                     .create, .action("write", "signed", kind: "teller"),
                     .expect("completed | +payout | signed debited", kind: "teller"),
                 ],
-                check: [
-                    .custom(awaitDoubt), .command("complete-step", #"{"step":"transfer"}"#),
-                    .expect("completed | +payout | "),
-                    .expect("completed | +payout | signed debited", kind: "teller"),
-                ]),
+                check: settlement + [.expect("completed | +payout | signed debited", kind: "teller")]),
             // The check does not retry this request, because its key expires.
             Scenario(
                 "teller", "requested", fill: [.custom(requestWithoutWaiting), requested], check: [requested]),
@@ -90,12 +89,7 @@ struct Teller: DurableActor {
     /// An action that has committed a turn does not start again, and its caller reports that.
     private static func interruptedScenarios(stored: Move) -> [Scenario] {
         [
-            Scenario(
-                "caller", "changed", fill: [.create, stored],
-                check: [
-                    .custom(awaitDoubt), .command("complete-step", #"{"step":"transfer"}"#),
-                    .expect("completed | +payout | "), stored,
-                ]),
+            Scenario("caller", "changed", fill: [.create, stored], check: settlement + [stored]),
             Scenario(
                 "teller", "fired-changed", fill: [.action("fire", "changed"), stored],
                 check: [.expect("completed | +payout | debited | failed schedule")]),
@@ -103,6 +97,25 @@ struct Teller: DurableActor {
                 "teller", "posted-changed", fill: [.action("post", "changed"), stored],
                 check: [.expect("completed | +payout | debited | 1 undelivered")]),
         ]
+    }
+
+    /// Settles an interrupted call. In a rolling upgrade, a node of 0.11 can have failed the call instead.
+    private static var settlement: [Move] {
+        guard !isRolling else { return [] }
+        return [
+            .custom(awaitDoubt), .command("complete-step", #"{"step":"transfer"}"#),
+            .expect("completed | +payout | "),
+        ]
+    }
+
+    /// An action that a newer node has started again and then handed over is interrupted. Others finish.
+    private static func unrepeated(_ diary: [String]) -> Move {
+        .custom { driver, key in
+            let lines = try await driver.lines(of: "teller/\(key)")
+            guard [diary, diary + ["booked"]].contains(lines) else {
+                throw Mismatch(description: "found \(lines)")
+            }
+        }
     }
 
     @Sendable private static func awaitDoubt(_ driver: Driver, _ key: String) async throws {

@@ -18,6 +18,8 @@ import Foundation
 
 let deploy: Int = Int(ProcessInfo.processInfo.environment["BASELINE_DEPLOY"] ?? "") ?? 3
 let isLastDeploy: Bool = deploy == 3
+/// Whether nodes of both releases have owned the actors in turn.
+let isRolling: Bool = ProcessInfo.processInfo.environment["BASELINE_ROLLING"] != nil
 let centuries: Duration = .days(73_000)
 
 struct Kinds: Registry {
