@@ -201,6 +201,8 @@ package final class StepRequest: Sendable {
     package let commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?
     /// The rollback of a reversible step. It is due unless the step returns a result.
     package let rollback: StepRollback?
+    /// Nil unless the step is irreversible.
+    package let finality: StepFinality?
     /// Whether this step compensates another step.
     package let isRollback: Bool
     package let limit: StepLimit?
@@ -216,6 +218,7 @@ package final class StepRequest: Sendable {
     private let resultType: (any (Codable & Sendable).Type)?
 
     package var isReversible: Bool { rollback != nil }
+    package var isIrreversible: Bool { finality != nil }
 
     // Inlining removes the handling of the arguments that a plain step omits.
     @inline(__always)
@@ -224,12 +227,12 @@ package final class StepRequest: Sendable {
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: StepRollback.Effect? = nil, rollbackCommit: StepRollback.Commit? = nil,
-        limit: StepLimit? = nil,
-        formerName: String? = nil,
+        finality: StepFinality? = nil, limit: StepLimit? = nil, formerName: String? = nil,
         job: RemoteJob? = nil, input: StepInput? = nil, remoteInput: (@Sendable () throws -> [UInt8])? = nil,
         result: (any (Codable & Sendable).Type)? = nil
     ) {
         resultType = result
+        self.finality = finality
         self.input = input
         self.job = job
         isRemote = remoteInput != nil
@@ -268,6 +271,7 @@ package final class StepRequest: Sendable {
         }
         self.commit = commit
         rollback = nil
+        finality = nil
         isRollback = true
         formerName = nil
         job = nil

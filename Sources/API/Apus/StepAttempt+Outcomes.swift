@@ -28,6 +28,9 @@ extension StepAttempt {
         package var measuredAt: ContinuousClock.Instant?
         /// Whether the step has no rollback, and is none.
         package var isPlainStep: Bool = false
+        package var isIrreversible: Bool = false
+        /// Whether the attempt of an irreversible step must not perform its effect.
+        package var onlyLooksUp: Bool = false
 
         package init() {}
     }
@@ -40,6 +43,13 @@ extension StepAttempt {
         package var hasExecuted: Bool = false
         /// The reason why a request was not sent again. It leaves the step in doubt, whatever the code does.
         package var refusal: Unretryable?
+        /// Set if the attempt is in the `lookUp` of an irreversible step, or has ended there.
+        package var lookUp: LookUp?
+    }
+
+    package enum LookUp: Sendable {
+        case unfinished
+        case foundNothing
     }
 
     /// Whether an earlier attempt of this step may have taken effect.

@@ -7,7 +7,10 @@ struct CallProgress: Sendable {
     private static let keyLifetimeHours: Int = 24
 
     private let hasSafeMethod: Bool
-    private let hasKey: Bool
+    /// Whether the call has an idempotency key, or is the effect of an irreversible step.
+    private let identifiesEffect: Bool
+    /// Whether an earlier call of the attempt has had the effect of an irreversible step.
+    private let followsFinalEffect: Bool
     /// Whether the call has a key and belongs to a plain step, where no rollback undoes an unknown effect.
     private let isGuarded: Bool
     /// Whether an earlier attempt or request may have had the call's effect.
@@ -22,8 +25,10 @@ struct CallProgress: Sendable {
     init(_ call: HTTPCall) {
         let attempt: StepAttempt? = StepAttempt.current
         hasSafeMethod = call.hasSafeMethod
-        hasKey = !hasSafeMethod && call.idempotencyKey != nil
-        isGuarded = hasKey && attempt?.facts.isPlainStep == true
+        let isFinalEffect: Bool = attempt?.facts.isIrreversible == true && attempt?.requests.lookUp == nil
+        identifiesEffect = !hasSafeMethod && (isFinalEffect || call.idempotencyKey != nil)
+        followsFinalEffect = isFinalEffect && attempt?.requests.hasExecuted == true
+        isGuarded = identifiesEffect && attempt?.facts.isPlainStep == true
         followsUnknownOutcome =
             attempt?.followsUnknownOutcome == true || attempt?.requests.hasUnknownOutcome == true
     }
@@ -32,17 +37,18 @@ struct CallProgress: Sendable {
     var needsConclusiveResponse: Bool { isGuarded && followsUnknownOutcome }
 
     /// Whether a permanent error must not fail the step, because the service has executed the call.
-    var isBeyondFailure: Bool { isGuarded && isExecuted }
+    var isBeyondFailure: Bool { (isGuarded && isExecuted) || followsFinalEffect }
 
     /// Whether the call may have taken effect, given the status of its last response.
     func mayHaveEffect(despite status: Int) -> Bool {
         !hasSafeMethod && (isExecuted || wasResent || status >= 500)
     }
 
-    /// Throws if the service may have forgotten the key of an earlier request.
+    /// Throws if the service may have forgotten the key of an earlier request. An irreversible step has its
+    /// own `keyLifetime`.
     func checkKey(of call: HTTPCall) throws(Unretryable) {
         guard needsConclusiveResponse, !isExecuted, let attempt = StepAttempt.current,
-            attempt.stepAge > .seconds(Self.keyLifetimeHours * 3_600)
+            !attempt.facts.isIrreversible, attempt.stepAge > .seconds(Self.keyLifetimeHours * 3_600)
         else { return }
         let key: String = call[header: "Idempotency-Key"].map { "the key \($0)" } ?? "its key"
         let refusal = Unretryable(
@@ -59,7 +65,7 @@ struct CallProgress: Sendable {
         guard !hasSafeMethod, !isExecuted else { return }
         if 200..<300 ~= status || status == 303 {
             isExecuted = true
-            if hasKey { StepAttempt.current?.updateRequests { $0.hasExecuted = true } }
+            if identifiesEffect { StepAttempt.current?.updateRequests { $0.hasExecuted = true } }
         } else if status >= 500 {
             StepAttempt.current?.updateRequests { $0.hasUnknownOutcome = true }
         }
@@ -81,7 +87,7 @@ struct CallProgress: Sendable {
             return HTTPCallError.brokenOff(
                 "a request was sent, and the next one could not connect: \(reason)")
         // A retry under the same key is the same call. Its code must not conclude that nothing was executed.
-        case HTTPCallError.unreachable(let reason) where hasKey && followsUnknownOutcome:
+        case HTTPCallError.unreachable(let reason) where identifiesEffect && followsUnknownOutcome:
             return HTTPCallError.brokenOff(
                 "an earlier request may have been executed, and this one could not connect: \(reason)")
         case let error as Unretryable where isBeyondFailure || needsConclusiveResponse:

@@ -72,7 +72,9 @@ public struct HTTPCall: Sendable {
     /// The `Idempotency-Key` header to send. An explicit header takes precedence over the current step's key.
     var idempotencyKey: String? {
         if let own = self[header: "Idempotency-Key"] { return own }
-        return sendsIdempotencyKey && !hasIdempotentMethod ? StepAttempt.current?.idempotencyKey : nil
+        guard sendsIdempotencyKey, !hasIdempotentMethod, let attempt = StepAttempt.current else { return nil }
+        // The key belongs to the effect, and not to a request that looks it up.
+        return attempt.requests.lookUp == nil ? attempt.idempotencyKey : nil
     }
 
     /// How the transport treats a connection that the server may close while it is idle.

@@ -7,6 +7,7 @@ package struct AttemptLog: Hashable, Sendable {
         var input: [UInt8]?
         var tail: LogTail?
         var unknownOutcome: Bool?
+        var phase: IrreversiblePhase?
     }
 
     /// Keeps the log as small as a pointer, because each history entry has one and most are empty.
@@ -21,15 +22,15 @@ package struct AttemptLog: Hashable, Sendable {
 
     package init(
         failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil,
-        input: [UInt8]? = nil, tail: LogTail? = nil, unknownOutcome: Bool? = nil
+        input: [UInt8]? = nil, tail: LogTail? = nil, unknownOutcome: Bool? = nil,
+        phase: IrreversiblePhase? = nil
     ) {
-        guard !failures.isEmpty || checkpoint != nil || origin != nil || input != nil || tail != nil else {
-            return
-        }
+        let hasJobData: Bool = checkpoint != nil || origin != nil
+        guard !failures.isEmpty || hasJobData || input != nil || tail != nil || phase != nil else { return }
         storage = .filled(
             Contents(
                 failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
-                unknownOutcome: unknownOutcome))
+                unknownOutcome: unknownOutcome, phase: phase))
     }
 
     private mutating func update(_ change: (inout Contents) -> Void) {
@@ -38,7 +39,7 @@ package struct AttemptLog: Hashable, Sendable {
         change(&new)
         self = AttemptLog(
             failures: new.failures, checkpoint: new.checkpoint, origin: new.origin, input: new.input,
-            tail: new.tail, unknownOutcome: new.unknownOutcome)
+            tail: new.tail, unknownOutcome: new.unknownOutcome, phase: new.phase)
     }
 
     /// The most recent failed attempts, oldest first.
@@ -84,6 +85,15 @@ package struct AttemptLog: Hashable, Sendable {
         set { update { $0.tail = newValue } }
     }
 
+    /// Nil unless the step is irreversible.
+    package var phase: IrreversiblePhase? {
+        get {
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.phase
+        }
+        set { update { $0.phase = newValue } }
+    }
+
     /// Whether any failed attempt may have taken effect, including those that the log no longer lists.
     package var hasUnknownOutcome: Bool { storedUnknownOutcome ?? impliesUnknownOutcome }
 
@@ -107,6 +117,7 @@ package struct AttemptLog: Hashable, Sendable {
     /// The version of `HistoryEntry` that the log needs, if that is 15 or later.
     var entryVersion: UInt8? {
         guard case .filled(let contents) = storage else { return nil }
+        if contents.phase != nil { return 23 }
         if contents.unknownOutcome != nil { return 21 }
         if contents.tail != nil { return 17 }
         return contents.input != nil || contents.origin?.input != nil ? 15 : nil

@@ -304,6 +304,7 @@ package enum HistoryOperation: Hashable, Sendable {
         if version > 14 { writer.optional(log.input) { $0.blob($1) } }
         if version > 16 { writer.optional(log.tail) { $1.write(to: &$0) } }
         if version > 20 { writer.optional(log.storedUnknownOutcome) { $0.bool($1) } }
+        if version > 22 { writer.optional(log.phase) { $0.byte($1.rawValue) } }
     }
 
     private static func readStep(
@@ -333,6 +334,7 @@ package enum HistoryOperation: Hashable, Sendable {
         if version > 20 {
             unknownOutcome = try reader.optional { reader throws(WireError) in try reader.bool() }
         }
+        let phase: IrreversiblePhase? = version > 22 ? try readPhase(of: kind, &reader) : nil
         let mayHaveJobs = kind == .step && origin != nil
         guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
             throw .invalid("a failed job has no origin")
@@ -354,8 +356,16 @@ package enum HistoryOperation: Hashable, Sendable {
         if state == .retrying(at: StepState.doubtRetryTime) { state = .inDoubt }
         let log = AttemptLog(
             failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
-            unknownOutcome: unknownOutcome)
+            unknownOutcome: unknownOutcome, phase: phase)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
+    }
+
+    private static func readPhase(
+        of kind: OperationKind, _ reader: inout ByteReader
+    ) throws(WireError) -> IrreversiblePhase? {
+        guard try reader.bool() else { return nil }
+        guard kind == .step else { throw .invalid("a rollback is marked as irreversible") }
+        return try reader.tag("phase of an irreversible step") as IrreversiblePhase
     }
 
     private static func readStepState(

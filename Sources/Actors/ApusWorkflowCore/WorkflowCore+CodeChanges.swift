@@ -60,7 +60,10 @@ extension WorkflowCore {
         guard recorded == kind || isAmbiguous else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
-        if let doubt = Doubts(in: self).all(under: node(child)).first, !isReplayOnly(scope) {
+        let doubts = Doubts(in: self)
+        let unsettled: [HistoryEntry] =
+            doubts.all(under: node(child)) + doubts.unsettledSteps(under: node(child))
+        if let doubt = unsettled.first, !isReplayOnly(scope) {
             throw Divergence(path: doubt.path, reason: .doubtRemoved)
         }
         items[Int(scope.index)].unvisitedChildCount -= 1

@@ -70,7 +70,7 @@ package struct WorkflowCore: Sendable {
     var deferredRollbacks: DeferredRollbacks = DeferredRollbacks()
     /// The node indexes of calls that await a response, by outgoing message.
     private(set) var waitingCalls: [Call: Int32] = [:]
-    /// The node indexes of the operations that are or have been in doubt. See `Doubts`.
+    /// The node indexes of the operations that are or have been in doubt or unsettled. See `Doubts`.
     private(set) var doubtCandidates: Set<Int32> = []
 
     struct Call: Hashable, Sendable {
@@ -256,7 +256,7 @@ package struct WorkflowCore: Sendable {
     }
 
     private mutating func indexWait(_ operation: HistoryOperation, _ index: Int32) {
-        if operation.isInDoubt { doubtCandidates.insert(index) }
+        if operation.isInDoubt || operation.isUnsettled { doubtCandidates.insert(index) }
         guard case .call(let sent, _, let state) = operation else { return }
         let call = Call(partition: sent.partition, number: sent.number)
         waitingCalls[call] = state == .waiting ? index : nil

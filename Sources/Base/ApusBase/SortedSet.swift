@@ -12,6 +12,7 @@ package struct SortedSet<Element: Comparable & Sendable>: Sendable {
     package init() {}
 
     package var isEmpty: Bool { first == nil }
+    package var count: Int { chunks.reduce(isEmpty ? 0 : 1) { $0 + $1.count } }
 
     package mutating func insert(_ element: Element) {
         guard let least = first else {

@@ -172,6 +172,7 @@ extension EntryDocument {
         }
         if to != nil { input = entry.operation.recordedInput.map(JSONValue.encoded) }
         startsChild = entry.operation.startsChild.nilIfFalse
+        irreversible = entry.operation.isIrreversibleStep.nilIfFalse
         markIfCancelled(entry, cancelled: cancelled, runStatus: runStatus)
     }
 

@@ -38,10 +38,8 @@ extension LiveActor: TurnHost {
 
     var isBeingDestroyed: Bool { run.isBeingDestroyed }
 
-    func admitDestruction() throws(ActorError) {
-        if !formatVersion.supports(.postponedDestruction), run.destruction.mustWait(after: nil) {
-            throw .destructionAwaitsUpgrade
-        }
+    func admitDestruction(by operation: WorkflowCore.Node?) throws(ActorError) {
+        try run.destruction.admit(by: operation)
     }
 
     func markUsedByAction() { if lifecycle.isActive { parts.retention.markUsedByAction(self) } }

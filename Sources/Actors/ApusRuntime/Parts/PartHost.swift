@@ -4,6 +4,7 @@ import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusWorkflowCore
 import Logging
 
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.
@@ -121,7 +122,8 @@ protocol TurnHost: PartHost {
     var isBeingDestroyed: Bool { get }
 
     /// Throws if the actor would have to remain for its rollbacks, and the format version cannot store that.
-    func admitDestruction() throws(ActorError)
+    /// Also throws while an irreversible step other than `operation` is unsettled.
+    func admitDestruction(by operation: WorkflowCore.Node?) throws(ActorError)
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
 

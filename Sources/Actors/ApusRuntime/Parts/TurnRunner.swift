@@ -98,8 +98,7 @@ struct TurnRunner {
             var turn = RecordableTurn(
                 destroysActor: effects.destroysActor, isDeletedByClient: effects.isDeletedByClient,
                 operation: operation)
-            // An operation of the run changes its rollbacks, so only its record can be checked.
-            if turn.destroysActor, !turn.isDeletedByClient, operation == nil { try host.admitDestruction() }
+            if turn.destroysActor, !turn.isDeletedByClient { try host.admitDestruction(by: operation) }
             if let state = effects.state {
                 turn.operations = [.set(.state, state)]
                 turn.changesState = true

@@ -27,7 +27,8 @@ struct Activation: ActorProcedure {
         let time = actor.now
         let input = run.input
         let trace = shard.caller?.trace
-        run.create(parent: caller?.parent, by: caller?.sender)
+        run.create(
+            parent: caller?.parent, isReversible: caller?.startsReversibleChild == true, by: caller?.sender)
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)

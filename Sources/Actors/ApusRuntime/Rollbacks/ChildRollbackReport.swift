@@ -33,7 +33,10 @@ extension ChildRollbackReport {
         let states: Set<RollbackState> = Set(entries.compactMap(rollbacks.state))
         // The history does not show whether final work had a rollback, so it cannot rank mixed results.
         let partial: RollbackState = states.contains(.rolledBack) ? .unknown : .notRolledBack
-        if let checkpoint = Self.lastCheckpointAfterWork(in: entries) {
+        if let step = entries.last(where: \.operation.hasIrreversibleResult)?.path {
+            self.init(
+                state: partial, detail: "the child keeps its work up to the irreversible step \"\(step)\"")
+        } else if let checkpoint = Self.lastCheckpointAfterWork(in: entries) {
             self.init(state: partial, detail: "the child keeps its work before checkpoint \"\(checkpoint)\"")
         } else if states.contains(.notRolledBack) {
             self.init(state: partial, detail: "the child has not rolled back some of its operations")

@@ -21,11 +21,11 @@ struct InputSources {
         self.history = history
         for entry in history.entries {
             switch entry.operation {
+            case let operation where operation == .checkpoint || operation.hasIrreversibleResult:
+                for scope in Self.scopes(around: entry.path) { checkpoints[scope] = entry.sequence }
             case .step(.completed(let json), _, _, _) where json != Payload.null.bytes:
                 steps[StepResult(scope: entry.path.components.dropLast(), json: json), default: []].append(
                     entry)
-            case .checkpoint:
-                for scope in Self.scopes(around: entry.path) { checkpoints[scope] = entry.sequence }
             default: continue
             }
         }

@@ -159,6 +159,12 @@ struct PlanText {
                 if so, use `complete --step \(name) --result JSON`; otherwise use `fail --step \(name)` or \
                 `recover --repeat \(name)`
                 """)
+        case .unsettled(let paths):
+            return .notRecoverable(
+                """
+                these irreversible steps may have taken effect: \(Self.list(paths)); repeat the command when \
+                their outcome is known, or settle them with `complete` or `fail`
+                """)
         case .queueFull: return ActorError(.queueFull, "the queue has no room for the messages")
         case .owed(let owed):
             let remedies: String = Self.joined([

@@ -27,6 +27,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var scheduledAt: Timestamp?
     /// The parent run that starts or cancels the actor's run with this request.
     var parent: ParentLink?
+    /// Whether that parent starts the run with `rollback: true`.
+    var startsReversibleChild: Bool = false
     /// How that parent ends the run, if it does.
     var childEnding: ChildEnding?
     /// The response of a closed child's parent, once an operator's command has asked it.

@@ -132,8 +132,10 @@ struct MessageFates {
     /// - Parameter returnsOthers: Whether the other messages of the iteration owe no rollback.
     func atSkip(of numbers: Set<UInt64>, in iteration: HistoryPath, returnsOthers: Bool) -> [PlannedMessage] {
         let held: [Delivery] = heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }
+        let isFinal: Bool = history.entries(under: iteration).contains(
+            where: \.operation.hasIrreversibleResult)
         let planned: [PlannedMessage] = held.map { delivery in
-            let returns: Bool = returnsOthers && !numbers.contains(delivery.message.number)
+            let returns: Bool = returnsOthers && !isFinal && !numbers.contains(delivery.message.number)
             return plan(delivery, returns ? .returned : .deadLetter)
         }
         guard let scope = history.node(at: iteration) else { return planned }
@@ -235,7 +237,8 @@ struct MessageFates {
                 fate = .returnedAfterRollback
             } else if decisions.abandoned.contains(entry.sequence) {
                 return .deadLetter
-            } else if entry.operation.rollbackStatus?.isOwed == true {
+            } else if entry.operation.rollbackStatus?.isOwed == true || entry.operation.hasIrreversibleResult
+            {
                 return .deadLetter
             }
         }

@@ -53,6 +53,8 @@ package struct RunPlan: Sendable {
         case severalSteps([HistoryPath])
         /// The command would repeat these operations in doubt, or treat them as failed.
         case inDoubt([HistoryPath])
+        /// The command would repeat these irreversible steps, which are still finding out their outcome.
+        case unsettled([HistoryPath])
     }
 
     /// The reason why the command must not take effect, if there is one.
@@ -76,6 +78,8 @@ package struct RunPlan: Sendable {
     package var repeatedEffects: [HistoryPath] = []
     /// The operations in doubt that the command neither settles nor repeats.
     package var doubts: [HistoryPath] = []
+    /// The irreversible steps for whose outcome a cancellation waits (W320).
+    package var awaitedSteps: [HistoryPath] = []
     /// The operations in doubt that `recover` attempts again.
     package var repeatedDoubts: [HistoryPath] = []
     /// The loops that repeat iterations which the history no longer has, and whose work is not reversed.
@@ -97,9 +101,18 @@ package struct RunPlan: Sendable {
     /// Whether a restart waits for the rollback of a failure or a cancellation, and for its hook.
     package var followsRollback: Bool = false
 
-    /// Refuses the command if it affects any of these operations in doubt.
-    mutating func refuse(affecting doubts: [HistoryEntry]) {
-        if !doubts.isEmpty { refusal = .inDoubt(doubts.map(\.path)) }
+    /// Refuses the command if it affects any of these unsettled operations.
+    mutating func refuse(affecting unsettled: [HistoryEntry]) {
+        if unsettled.isEmpty { return }
+        let doubts: [HistoryPath] = unsettled.filter(\.operation.isInDoubt).map(\.path)
+        refusal = doubts.isEmpty ? .unsettled(unsettled.map(\.path)) : .inDoubt(doubts)
+    }
+
+    package var isRefusedAsUnsettled: Bool {
+        switch refusal {
+        case .inDoubt, .unsettled: true
+        default: false
+        }
     }
 
     package var awaitedIDs: Set<UInt64> { Set(awaited.map(\.id)) }

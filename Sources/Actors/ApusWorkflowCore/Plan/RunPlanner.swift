@@ -67,12 +67,13 @@ struct RunPlanner {
         plan.isPostponed = rollback && !(pending.isEmpty && plan.awaited.isEmpty)
         if rollback { plan.unreversedChildren = unreversedChildren(among: history.items.compactMap(\.entry)) }
         plan.messages = fates.atEndOfRun()
-        if rollback { plan.refuse(affecting: run.doubts) }
+        plan.awaitedSteps = run.unsettled.filter(\.operation.isIrreversibleStep).map(\.path)
+        if rollback { plan.refuse(affecting: run.doubts.filter { !$0.operation.isIrreversibleStep }) }
         return plan
     }
 
     private func end(rollback: Bool) -> RunPlan {
-        var plan = RunPlan(doubts: run.doubts.map(\.path))
+        var plan = RunPlan(doubts: run.unsettled.map(\.path))
         for node in pending where mayHaveEffect(node) {
             let reference = rollbacks.reference(to: node)
             if rollback {
@@ -231,7 +232,7 @@ struct RunPlanner {
             !work.isPerMessage
                 || work.messages.contains { returning.contains($0) || run.place($0) == .queued }
         }
-        plan.refuse(affecting: run.doubts)
+        plan.refuse(affecting: run.unsettled)
         return plan
     }
 
@@ -283,7 +284,7 @@ struct RunPlanner {
             return work.rollback.operation.prefixes.contains(where: discarded.contains)
         }
         plan.owed.removeAll(where: rewind.recovery.withdrawnLists.contains)
-        plan.refuse(affecting: run.doubts.filter { deleted.contains($0.sequence) })
+        plan.refuse(affecting: run.unsettled.filter { deleted.contains($0.sequence) })
         return plan
     }
 
@@ -357,7 +358,7 @@ struct RunPlanner {
         let entries: [HistoryEntry] = history.entries(under: path)
         let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }
         listRepeats(of: plan.messages(.returned).isEmpty ? preparation : entries, in: &plan)
-        plan.refuse(affecting: run.doubts.filter { $0.path.isUnder(path) })
+        plan.refuse(affecting: run.unsettled.filter { $0.path.isUnder(path) })
         return plan
     }
 

@@ -83,6 +83,9 @@ struct ScopeMessages {
         if let rollback = rollback(of: node) { return work(reversedBy: rollback) }
         guard let entry = history.entry(at: node) else { return RemainingWork() }
         if entry.operation == .checkpoint { return RemainingWork(hasCheckpoint: true) }
+        if entry.operation.hasIrreversibleResult {
+            return RemainingWork(firstLasting: entry.sequence, isFinal: true)
+        }
         let isLasting: Bool = entry.operation.mayHaveTakenEffect(isFailure: run.isFailure)
         return RemainingWork(firstLasting: isLasting ? entry.sequence : nil)
     }

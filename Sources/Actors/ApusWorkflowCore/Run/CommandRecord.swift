@@ -71,7 +71,8 @@ extension RunRecord {
         (next.openOperations, next.diagnosis) = ([], RunDiagnosis())
         if status.hasEnded { (next.crashWakeCount, next.pendingCommand) = (0, nil) }
         if status != .completed { next.output = nil }
-        if status == .running { next.closer = nil }
+        if status.hasEnded { next.deferredCancellation = nil }
+        if status == .running, deferredCancellation == nil { next.closer = nil }
         next.isStalledByInput = false
         return next
     }

@@ -17,6 +17,7 @@ extension RunCore {
     package mutating func repeatDoubt(_ ticket: Ticket, note: String, at time: Timestamp) -> HistoryEntry? {
         guard var step = steps[ticket], step.isInDoubt else { return nil }
         step.isInDoubt = false
+        if step.isLookingUp { step.log.phase = .attempting }
         step.interruptions = step.attempts
         // The step begins again, so its key counts as new.
         step.startedAt = time.rawValue

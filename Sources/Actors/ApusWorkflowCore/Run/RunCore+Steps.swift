@@ -39,13 +39,15 @@ extension RunCore {
     /// history entry, if any. See `proceed` for `isPostponed` and `needsPermit`.
     package mutating func open(
         _ node: Node, in scope: Node, retry: RetryPolicy, isRollback: Bool,
-        compensatesFailure: Bool = false, isRenamed: Bool = false, input: [UInt8]? = nil,
+        compensatesFailure: Bool = false, isIrreversible: Bool = false, isRenamed: Bool = false,
+        input: [UInt8]? = nil,
         recorded: HistoryOperation?, isPostponed: Bool, needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, decision: StepDecision?) {
         let ticket = newTicket(at: scope)
         var step = StepProgress(
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
+        if isIrreversible || recorded != nil { step.adopt(isIrreversible: isIrreversible) }
         step.isRenamed = isRenamed
         step.followsNewValue = history.generatedValues.hasUnstoredValues(at: node, in: history.items)
         // A recorded input stays as it is, unless the code no longer declares one.
@@ -102,7 +104,7 @@ extension RunCore {
     private func hasSignOfCrash(_ step: StepProgress) -> Bool {
         // A response that arrives before the replay resets the crash count, but not the recorded start.
         if case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) { return true }
-        return history.crashCount(at: step.scope) > 0
+        return history.crashCount(at: step.scope) > 0 && step.log.phase != .attempting
     }
 
     /// Returns the next action for a queued step that has obtained its limit slot and node capacity.

@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 18
+    package static let version: UInt8 = 19
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -89,6 +89,9 @@ package struct RunRecord: Hashable, Sendable {
     package var firstCountedEntry: UInt64?
     /// Whether code has destroyed the actor, which remains only until its rollbacks have ended (W287).
     package var isBeingDestroyed: Bool = false
+    package var deferredCancellation: DeferredCancellation?
+    /// Whether the parent has started the run with `rollback: true`. It is false before format version 11.
+    package var isReversibleChild: Bool = false
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -122,6 +125,7 @@ package struct RunRecord: Hashable, Sendable {
     private var needsVersion17: Bool { closer != nil || !endingChildren.isEmpty }
 
     private var encodingVersion: UInt8 {
+        if deferredCancellation != nil || isReversibleChild { return 19 }
         if firstCountedEntry != nil || isBeingDestroyed { return 18 }
         return needsVersion17 ? 17 : 16
     }
@@ -161,6 +165,7 @@ package struct RunRecord: Hashable, Sendable {
         writeVersion16(to: &writer)
         if version > 16 { writeVersion17(to: &writer) }
         if version > 17 { writeVersion18(to: &writer) }
+        if version > 18 { writeVersion19(to: &writer) }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
         return writer.bytes
@@ -212,9 +217,20 @@ package struct RunRecord: Hashable, Sendable {
         if version > 15 { try record.readVersion16(&reader) }
         if version > 16 { try record.readVersion17(&reader) }
         if version > 17 { try record.readVersion18(&reader) }
+        if version > 18 { try record.readVersion19(&reader) }
         if version > 10 { try record.readVersion11(&reader, of: version) }
         try reader.finish()
         return record
+    }
+
+    private func writeVersion19(to writer: inout ByteWriter) {
+        writer.optional(deferredCancellation) { $1.write(to: &$0) }
+        writer.bool(isReversibleChild)
+    }
+
+    private mutating func readVersion19(_ reader: inout ByteReader) throws(WireError) {
+        deferredCancellation = try reader.optional(DeferredCancellation.init(from:))
+        isReversibleChild = try reader.bool()
     }
 
     private func writeVersion18(to writer: inout ByteWriter) {

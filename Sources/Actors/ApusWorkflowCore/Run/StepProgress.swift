@@ -66,6 +66,7 @@ package struct StepProgress: Hashable, Sendable {
             self.log = log
             // A rollback needs the input of the local attempts, if the step has had any.
             if isRemote, attempts == 0 { self.log.input = nil }
+            if isRemote, log.phase != nil { self.log.phase = nil }
             self.startedAt = startedAt
             restore(state)
         default: break
@@ -105,13 +106,13 @@ package struct StepProgress: Hashable, Sendable {
 
     var lastError: FailureRecord? { log.lastError }
 
-    var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
+    var isExhausted: Bool { retry.isExhausted(after: countedAttempts) && !isLookingUp }
     /// Whether the step may be attempted only once, regardless of the outcome.
-    package var isSingleAttempt: Bool { retry.retries == 0 }
+    package var isSingleAttempt: Bool { retry.retries == 0 && !isLookingUp }
 
     /// Whether the start of the next attempt must be committed before the step's body runs.
     var recordsStart: Bool {
-        if isSingleAttempt { return true }
+        if isSingleAttempt || log.phase == .attempting { return true }
         return attempts == 0 && (compensatesFailure || isRenamed || followsNewValue || log.input != nil)
     }
 

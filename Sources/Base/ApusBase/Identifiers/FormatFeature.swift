@@ -30,6 +30,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case recordedResponses
     /// A failed firing and a resent call keep the idempotency key of their action.
     case repeatedActionKeys
+    /// A step is marked as irreversible, and a run stores a cancellation that waits for such a step.
+    case irreversibleSteps
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

@@ -28,6 +28,8 @@ package struct EntryDocument: WireDocument {
     package var to: String?
     /// Set if a call starts a child run at `to`.
     package var startsChild: Bool?
+    /// Set on a step whose effect cannot be undone.
+    package var irreversible: Bool?
     package var status: String = ""
     /// On a rollback, the `RollbackState` of the operation that it reverses. Later releases can add states.
     package var rollbackState: String?

@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusWorkflowCore
 import Logging
 import Synchronization
 
@@ -111,7 +112,7 @@ final class FakeHost: TurnHost {
 
     let isBeingDestroyed: Bool = false
 
-    func admitDestruction() {}
+    func admitDestruction(by operation: WorkflowCore.Node?) {}
 
     var storage: any ActorStorage { fakeStorage }
     var jobs: [JobRecord] { [] }

@@ -54,7 +54,10 @@ struct ActorRun {
 
     /// Prepares the run of a new actor.
     /// - Parameter sender: The calling actor, which is recorded as the parent if `parent` is set.
-    func create(parent: ParentLink?, by sender: ActorAddress? = nil) {
+    func create(parent: ParentLink?, isReversible: Bool = false, by sender: ActorAddress? = nil) {
+        if isReversible, host.formatVersion.supports(.irreversibleSteps) {
+            IrreversiblePlacement.setReversibleChild(true, in: &shared.core)
+        }
         if let parent { shared.core.link(to: parent, isNew: true) }
         if let sender, parent != nil { shared.core.addLink(parent: sender.description) }
         RunReset(run: run).digestInput()

@@ -67,6 +67,7 @@ struct PausedStep {
         var operations: [TurnOperation] = end(as: .completed(value: result.bytes), failure: nil)
         operations += blobs.publish(for: result)
         if request.rollback != nil { operations += run.compensations.add(to: node) }
+        if request.isIrreversible { operations += run.compensations.makeFinal(before: node) }
         record(turn, operations, detail: detail)
     }
 

@@ -135,16 +135,54 @@ struct RunCommands {
     func cancel(rollback: Bool) throws -> RunCommandResult {
         if let reason = try reasonToSkip(.cancel(rollback: rollback)) { return .unchanged(detail: reason) }
         let plan: RunPlan = try reset.plan(.cancel(rollback: rollback))
-        let interrupted = InterruptedSteps(in: shared.core.entriesIfInterrupted(at: host.now))
-        let outcome: String =
-            (plan.isPostponed ? "rolled back and then cancelled" : "cancelled")
-            + describe(plan, interrupting: interrupted)
+        guard plan.awaitedSteps.isEmpty else { return try deferCancellation(plan, rollback: rollback) }
         // Another run never repeats its command, so accept that even if the code cannot run yet.
         let claim = { try claimActor(needsCode: plan.isPostponed && !request.isFromRun) }
-        if isPreview { return preview("the run would be \(outcome)", of: plan, check: claim) }
+        if isPreview {
+            return preview("the run would be \(describeCancellation(plan))", of: plan, check: claim)
+        }
         try claim()
+        applyCancellation(plan, cause: request.steering.describe("cancelled"))
+        return .recorded
+    }
+
+    private func describeCancellation(_ plan: RunPlan) -> String {
+        let interrupted = InterruptedSteps(in: shared.core.entriesIfInterrupted(at: host.now))
+        return (plan.isPostponed ? "rolled back and then cancelled" : "cancelled")
+            + describe(plan, interrupting: interrupted)
+    }
+
+    /// Stores a cancellation that `DeferredInterruptions` applies when the irreversible steps are settled.
+    private func deferCancellation(_ plan: RunPlan, rollback: Bool) throws -> RunCommandResult {
+        let outcome: String = """
+            cancelled when the outcome of \(PlanText.list(plan.awaitedSteps)) is known, unless it has \
+            completed by then; an irreversible step that has taken effect makes the work before it final
+            """
+        let claim = { try claimActor(needsCode: false) }
+        if isPreview { return preview("the run would be \(outcome)", of: nil, check: claim) }
+        try claim()
+        let rollsBack: Bool = rollback || shared.core.record.deferredCancellation?.rollsBack == true
+        DeferredCancellation.set(
+            DeferredCancellation(cause: request.steering.describe("cancelled"), rollsBack: rollsBack),
+            in: &shared.core)
+        shared.core.changeSavedStatus(to: .running, at: host.now)
+        // A replay would interrupt the attempt that the cancellation awaits.
+        if request.hasCode, !status.isSuspended {
+            run.stopGate.applyDeferredCancellation()
+            host.record(request.recordCommand("the run will be \(outcome)"))
+            return .recorded
+        }
+        if status.isSuspended { shared.core.resume(at: host.now) }
+        host.report(.unstalled)
+        replay("the run will be \(outcome)")
+        return .recorded
+    }
+
+    /// Performs the plan of a cancellation that awaits no step.
+    func applyCancellation(_ plan: RunPlan, cause: String) {
+        let outcome: String = describeCancellation(plan)
+        DeferredCancellation.set(nil, in: &shared.core)
         run.interruptions.interrupt(isFinal: true)
-        let cause: String = request.steering.describe("cancelled")
         let released: RunChange = run.taken.apply(plan.messages, because: ActorError.runEnded)
         if plan.isPostponed {
             run.ledger.reopen(plan.awaited)
@@ -160,7 +198,6 @@ struct RunCommands {
             shared.core.end(.cancelled, failure: failure, at: host.now)
             execution.recordEnd(released + confirmation)
         }
-        return .recorded
     }
 
     /// Ends the retry delays of all steps and compensations.
@@ -281,7 +318,7 @@ struct RunCommands {
         let command = RunPlan.Command.restart(repeatOptions)
         let plan: RunPlan = try request.parent == nil ? reset.plan(command) : reset.uncheckedPlan(command)
         // A stalled child could not settle an operation in doubt, so its parent receives that refusal.
-        if case .inDoubt? = plan.refusal,
+        if plan.isRefusedAsUnsettled,
             let refusal = PlanText(plan).refusal(given: Rollbacks(in: shared.core.history))
         {
             throw refusal
@@ -307,6 +344,7 @@ struct RunCommands {
         }
         if isPreview { return preview("the run would be \(outcome)", of: plan, check: claim) }
         try claim()
+        DeferredCancellation.set(nil, in: &shared.core)
         if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
         let command = PendingCommand(action, after: plan.awaitedIDs, options: repeatOptions)
         if isPostponed {

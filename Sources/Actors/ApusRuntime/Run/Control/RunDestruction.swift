@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusProtocol
 import ApusWorkflowCore
 
 /// Keeps code from deleting a rollback that is due or owed together with its actor (W287).
@@ -11,6 +12,24 @@ struct RunDestruction {
     private var host: any RunHost { run.host }
     private var shared: SharedRunState { run.shared }
     private var record: RunRecord { shared.core.record }
+
+    /// Throws if a turn must not destroy the actor.
+    /// - Parameter operation: The run's operation to which the turn belongs, if any.
+    func admit(by operation: Node?) throws(ActorError) {
+        if !record.hasWorkflowEnded,
+            let step = UnsettledSteps.all(in: shared.core).first(where: { $0 != operation })
+        {
+            throw .notRecoverable(
+                """
+                the actor cannot be destroyed until the outcome of the irreversible step \
+                "\(run.recorder.path(of: step))" is known
+                """)
+        }
+        // An operation of the run changes its rollbacks, so only its record can be checked.
+        if operation == nil, !host.formatVersion.supports(.postponedDestruction), mustWait(after: nil) {
+            throw .destructionAwaitsUpgrade
+        }
+    }
 
     /// Whether the actor must remain for its rollbacks.
     /// - Parameter operation: The run's operation whose turn destroys the actor, if any.

@@ -84,6 +84,7 @@ struct RunExecution: ExecutionControl {
         }
         if host.formatVersion.supports(.countedEntries) { shared.core.countFurtherEntries() }
         shared.core.begin()
+        run.stopGate.applyDeferredCancellation()
         shared.traces = RunTraces.State()
         shared.valueCounters.removeAll()
         run.outbox.refresh()

@@ -37,6 +37,7 @@ struct RunSettlement {
         }
         run.conditions.settle()
         DoubtGate(run.host, shared).settle()
+        DeferredInterruptions(run: run).settle()
         if shared.offers.hasArrival { run.offers.offer() }
         run.catchUp.continueIfReady()
         if run.host.isAwake { run.host.armTimer() }
@@ -45,6 +46,7 @@ struct RunSettlement {
     private var awaitsEvents: Bool {
         if !shared.core.waits.isEmpty || shared.catchUp != nil || !shared.conditions.isSettled { return true }
         if shared.core.record.rollbackRetryTime != nil || shared.core.record.isBeingDestroyed { return true }
+        if run.stopGate.isBlocking { return true }
         guard shared.core.runningAttemptCount > 0 else { return false }
         return shared.core.nextTimeout != nil || run.state.steps.attempts.deadline != .max
     }

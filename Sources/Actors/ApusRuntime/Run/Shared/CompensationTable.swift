@@ -237,14 +237,14 @@ struct CompensationTable {
             return
         }
         let entry = recorder.addEntry(.checkpoint, at: node)
-        let deletions: [TurnOperation]
-        if isLocal {
-            deletions = removeAll(under: scope)
-        } else {
-            let discarded: [Node] = Rollbacks(in: shared.core.history).discarded(by: node)
-            deletions = discarded.flatMap(delete)
-        }
+        let deletions: [TurnOperation] = isLocal ? removeAll(under: scope) : makeFinal(before: node)
         host.record([entry] + deletions, then: call.succeed)
+    }
+
+    /// Drops the compensations that a checkpoint or an irreversible step covers.
+    func makeFinal(before operation: Node) -> [TurnOperation] {
+        let discarded: [Node] = Rollbacks(in: shared.core.history).discarded(by: operation)
+        return discarded.flatMap(delete)
     }
 
     /// Makes the pending rollbacks of a scope owed, because a library no longer has their code.

@@ -7,6 +7,7 @@ import Logging
 ///
 /// A cancellation would roll back the work around the operation, and hide its problem. The branch that would
 /// cause it is therefore held until the operation has ended and its own branch has reacted to the outcome.
+/// An unsettled irreversible step holds such a branch in the same way (W320).
 struct DoubtGate {
     typealias Node = WorkflowCore.Node
 
@@ -15,6 +16,7 @@ struct DoubtGate {
     /// `@unchecked Sendable`: used only on the shard's thread.
     struct HeldBranch: @unchecked Sendable {
         let ticket: RunCore.Ticket
+        let fork: Node
         let doubts: [HistoryPath]
         let runningBranches: () -> [Node]
         let resume: () -> Void
@@ -22,6 +24,8 @@ struct DoubtGate {
 
     struct State {
         var heldBranches: [HeldBranch] = []
+        /// Whether a job of `DeferredInterruptions` is queued.
+        var isInterruptionQueued: Bool = false
     }
 
     /// Together with the key, these parts of a problem's message fit in a `RunDiagnosis`.
@@ -65,8 +69,19 @@ struct DoubtGate {
 
     /// Whether the outcome of a branch would cancel an operation in doubt.
     func holds(_ branch: Node, of fork: Node, succeeds: Bool) -> Bool {
-        shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true
-            && !shared.core.history.isReplayOnly(branch) && !doubts(under: fork).isEmpty
+        guard shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true,
+            !shared.core.history.isReplayOnly(branch)
+        else { return false }
+        return !doubts(under: fork).isEmpty || !UnsettledSteps.all(under: fork, in: shared.core).isEmpty
+    }
+
+    /// Whether a cancellation or a held branch is going to interrupt an operation.
+    func isInterrupting(_ operation: Node) -> Bool {
+        if shared.core.record.deferredCancellation != nil { return true }
+        return shared.doubts.heldBranches.contains { held in
+            shared.core.waits[held.ticket] != nil
+                && shared.core.history.ancestors(of: operation).contains(held.fork)
+        }
     }
 
     private func doubts(under fork: Node) -> [HistoryPath] {
@@ -82,7 +97,8 @@ struct DoubtGate {
         let ticket: RunCore.Ticket = shared.core.wait(
             for: .event(description: "the outcome of an operation in doubt"), at: branch, until: nil)
         shared.doubts.heldBranches.append(
-            HeldBranch(ticket: ticket, doubts: doubts, runningBranches: runningBranches, resume: resume))
+            HeldBranch(
+                ticket: ticket, fork: fork, doubts: doubts, runningBranches: runningBranches, resume: resume))
         host.report(.waitBegan)
     }
 
@@ -103,6 +119,7 @@ struct DoubtGate {
         let isUnfinished: Bool = held.doubts.contains { path in
             shared.core.history.node(at: path).flatMap(shared.core.history.recordedOperation)?.isOpen == true
         }
-        return !isUnfinished && held.runningBranches().allSatisfy { shared.core.hasPendingOperation(in: $0) }
+        if isUnfinished || !UnsettledSteps.all(under: held.fork, in: shared.core).isEmpty { return false }
+        return held.runningBranches().allSatisfy { shared.core.hasPendingOperation(in: $0) }
     }
 }

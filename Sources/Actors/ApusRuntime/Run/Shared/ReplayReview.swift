@@ -85,6 +85,8 @@ struct ReplayReview {
         case .started, .retrying, .leased, .inDoubt: compareInputs(of: request, named: name, with: log)
         case .completed, .failed, .uncommitted, .commitPending: break
         }
+        // A lookup has no retry limit.
+        if log.phase == .lookingUp { return }
         let uncounted: UInt64
         switch state {
         case .retrying(_, let interruptions): uncounted = interruptions

@@ -41,6 +41,15 @@ struct StopGate {
 
     func block(_ fork: Node) { shared.stopGate.blockedForks.insert(fork) }
 
+    /// Blocks the whole workflow if a cancellation waits for an irreversible step, and otherwise unblocks it.
+    func applyDeferredCancellation() {
+        if shared.core.record.deferredCancellation != nil, shared.core.rollbackCause == nil {
+            block(.root)
+        } else if isBlocking {
+            remove(.root)
+        }
+    }
+
     func add(stopBranch: Node, of fork: Node) { shared.stopGate.stopBranches[fork] = stopBranch }
 
     func remove(_ fork: Node) {

@@ -15,8 +15,9 @@ struct StepCompensations {
     private var table: CompensationTable { CompensationTable(host, shared) }
 
     /// Adds a pending compensation if the step declares one, and returns the operations for the step's
-    /// record.
+    /// record. The result of an irreversible step instead discards the earlier compensations (W320).
     func add(_ step: StepExecution, result: OperationResult?) -> [TurnOperation] {
+        if step.request.isIrreversible { return table.makeFinal(before: step.node) }
         guard step.request.rollback != nil else { return [] }
         let operations = table.add(to: step.node)
         register(step.request, at: step.node, result: result)

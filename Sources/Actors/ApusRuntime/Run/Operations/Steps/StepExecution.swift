@@ -100,11 +100,13 @@ final class StepExecution: @unchecked Sendable {
         attempt.control = self
         attempt.timeout = request.timeout
         attempt.facts.isPlainStep = request.isPlain
+        attempt.facts.isIrreversible = request.isIrreversible
         attempt.facts.measuredAt = .now
         let start = Timestamp(rawValue: shared.core.steps[ticket]?.startedAt ?? 0)
         attempt.facts.stepStartedAt = start
         if attempt.number > 1 {
             attempt.facts.followsUnknownOutcome = shared.core.steps[ticket]?.log.hasUnknownOutcome == true
+            attempt.facts.onlyLooksUp = shared.core.steps[ticket]?.isLookingUp == true
             attempt.facts.age = host.now.since(start)
         }
         return attempt

@@ -27,6 +27,13 @@ struct StepFailures {
     func attemptThrew(_ step: StepExecution, error: any Error, after requests: StepAttempt.Requests) {
         shared.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
+        let advice = (error as? any RetryAdvising).map { error in
+            host.runUserCode(.value) { error.retryAdvice }
+        }
+        if step.request.isIrreversible {
+            steps.irreversibles.attemptThrew(step, error: error, as: failure, advice: advice, after: requests)
+            return
+        }
         let report = error as? any OutcomeReporting
         let hasLostResult: Bool = error is UnstorableResult && requests.hasExecuted
         if step.request.isPlain, report?.leavesStepInDoubt == true || hasLostResult {
@@ -34,11 +41,6 @@ struct StepFailures {
             return
         }
         step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
-        let advice = (error as? any RetryAdvising).map { error in
-            host.runUserCode(.value) { error.retryAdvice }
-        }
-        var delay: Duration?
-        if case .after(let advised)? = advice { delay = advised }
         // The rollback of a reversible step is retried anyway, so a rejection only lists it as owed.
         let isRejection: Bool =
             step.request.isRollback && (error as? ActorError)?.group == "user"
@@ -48,14 +50,16 @@ struct StepFailures {
         let isUnknown: Bool =
             requests.hasUnknownOutcome || report?.leavesOutcomeUnknown == true
             || (requests.hasExecuted && !isFinal)
-        attemptFailed(step, with: failure, isFinal: isFinal, after: delay, isOutcomeUnknown: isUnknown)
+        attemptFailed(
+            step, with: failure, isFinal: isFinal, after: advice?.delay, isOutcomeUnknown: isUnknown)
     }
 
     /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
-    /// the policy's delay, and also pauses the step's limit.
+    /// the policy's delay, and also pauses the step's limit. The failure of a lookup is always retried.
     func attemptFailed(
         _ step: StepExecution, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil, traceback: String? = nil, isOutcomeUnknown: Bool = false
+        after delay: Duration? = nil, traceback: String? = nil, isOutcomeUnknown: Bool = false,
+        isOfLookUp: Bool = false
     ) {
         host.report(.attemptFailed)
         permits.release(step, pause: delay)
@@ -72,8 +76,14 @@ struct StepFailures {
             isFinal = false
             RollbackLedger(host, shared).owe([step.node], because: failure)
         }
+        var delay: Duration? = delay
+        let isOfLookUp: Bool = isOfLookUp || shared.core.steps[step.ticket]?.isLookingUp == true
+        if isOfLookUp {
+            isFinal = false
+            delay = delay ?? RetryPolicy.default.delay(after: step.attempt, chance: host.random())
+        }
         let decision = shared.core.fail(
-            step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
+            step.ticket, with: failure, isTimeout: isTimeout && !isOfLookUp, isFinal: isFinal, after: delay,
             traceback: traceback,
             isOutcomeUnknown: host.formatVersion.supports(.unknownOutcomes) ? isOutcomeUnknown : nil,
             chance: host.random, at: host.now)
@@ -126,10 +136,26 @@ struct StepFailures {
         let wasRunning = steps.isRunning(step, attempt: step.trappedAttempt ?? step.attempt)
         if wasRunning {
             step.endAttempt(error: "trapped")
-            attemptFailed(step, with: FailureRecord(type: Self.lostThreadType, message: loss.description))
+            let failure = FailureRecord(type: Self.lostThreadType, message: loss.description)
+            attemptFailed(step, with: failure, isOutcomeUnknown: step.request.isIrreversible)
         }
         let hasTrapped = step.trappedAttempt != nil
         if wasRunning || hasTrapped { host.report(.threadLost(reason: reason)) }
+    }
+
+    /// Fails a step that gets no further attempt, unless it is irreversible and may have taken effect.
+    func giveUp(_ step: StepExecution, after failure: FailureRecord, timedOut: Bool) {
+        guard step.request.isIrreversible, let progress = shared.core.steps[step.ticket],
+            progress.log.hasUnknownOutcome
+        else {
+            fail(step, with: failure, timedOut: timedOut)
+            return
+        }
+        if progress.isLookingUp {
+            StepDoubts(context: context).begin(step, because: "`lookUp` cannot run: \(failure.message)")
+        } else {
+            steps.irreversibles.findOut(step)
+        }
     }
 
     /// Records a step's final failure with its compensation and the effects of `onFailure`, and throws it to
@@ -192,7 +218,14 @@ struct StepFailures {
             attemptFailed(step, with: failure, isFinal: true)
             return
         }
-        let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
+        var reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
+        // The workflow would take a failure for a rejection.
+        if reason == nil, step.request.isIrreversible {
+            reason = """
+                the irreversible step "\(recorder.path(of: step.node))" has taken effect, but its commit \
+                failed: \(host.turns.failureRecord(of: error).summary)
+                """
+        }
         guard let reason else {
             fail(
                 step, with: host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))

@@ -22,18 +22,19 @@ struct StepRunner {
 
     let context: StepContext
 
-    private var host: any RunHost { context.host }
+    var host: any RunHost { context.host }
     private var shared: SharedRunState { context.shared }
-    private var recorder: RunRecorder { RunRecorder(host, shared) }
+    var recorder: RunRecorder { RunRecorder(host, shared) }
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     private var stopGate: StopGate { StopGate(host, shared) }
     private var outbox: OutboxGate { OutboxGate(host, shared) }
     private var inputs: StepInputs { StepInputs(context: context) }
     var failures: StepFailures { StepFailures(context: context) }
+    var irreversibles: IrreversibleSteps { IrreversibleSteps(context: context) }
     var permits: StepPermits { StepPermits(context: context) }
     var jobs: RemoteSteps { RemoteSteps(context: context) }
     var leases: RunLeases { RunLeases(context: context) }
-    private var compensations: StepCompensations { StepCompensations(context: context) }
+    var compensations: StepCompensations { StepCompensations(context: context) }
     var attempts: AttemptRecorder { AttemptRecorder(context: context) }
     var emitter: StepEmitter { StepEmitter(context: context) }
 
@@ -65,6 +66,7 @@ struct StepRunner {
                 try inputs.check(input, of: request, named: name(of: request))
             }
             let (node, recorded) = try recorder.visit(name(of: request), kind: .step, in: request.scope)
+            if request.isIrreversible { try irreversibles.admit(node, recorded: recorded) }
             if recorded != nil { noteDeclaration(request) }
             replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         } catch {
@@ -141,7 +143,8 @@ struct StepRunner {
         let isPostponed = host.defersSteps
         let (ticket, decision) = shared.core.open(
             node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
-            compensatesFailure: request.isReversible, isRenamed: request.formerName != nil,
+            compensatesFailure: request.isReversible, isIrreversible: request.isIrreversible,
+            isRenamed: request.formerName != nil,
             input: request.input?.json, recorded: recorded, isPostponed: isPostponed,
             needsPermit: permits.areNeeded(for: request, isPostponed: isPostponed), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
@@ -156,36 +159,6 @@ struct StepRunner {
         let step = StepExecution(request, of: self, at: node, ticket, continuation)
         context.state.steps.activeSteps[ticket] = step
         return step
-    }
-
-    /// Returns the recorded outcome of a step and registers its compensation, or returns nil if the step has
-    /// not ended. A rollback is opened only while it is pending or deferred.
-    private func replay(
-        _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation
-    ) -> Result<OperationResult, any Error>? {
-        switch recorded {
-        case .step(let state, let attempts, let log, _):
-            switch state {
-            // Only tests switch this rule off, which makes a completed step run again.
-            case .completed(let value) where host.settings.rules.contains(.recordedSteps):
-                compensations.register(request, at: node, result: .recorded(value))
-                return .success(.recorded(value))
-            case .failed(let failure, let timedOut):
-                compensations.register(request, at: node, result: nil)
-                return .failure(
-                    recorder.error(
-                        at: node, failure: failure, timedOut: timedOut, attempts: attempts,
-                        failures: log.failures))
-            case .uncommitted(let value, let failure):
-                compensations.register(request, at: node, result: .recorded(value))
-                return .failure(
-                    recorder.error(
-                        at: node, failure: failure, timedOut: false, attempts: attempts,
-                        failures: log.failures))
-            case .started, .retrying, .leased, .completed, .commitPending, .inDoubt: return nil
-            }
-        default: return nil
-        }
     }
 
     /// Continues a step that has no attempt: a new remote step, or a step whose wait has ended.
@@ -237,7 +210,7 @@ struct StepRunner {
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
         case .doubt(let entry): StepDoubts(context: context).wait(step, storing: entry)
-        case .fail(let failure, let timedOut): failures.fail(step, with: failure, timedOut: timedOut)
+        case .fail(let failure, let timedOut): failures.giveUp(step, after: failure, timedOut: timedOut)
         case .quarantine(_, let entry) where isAnotherActorCrashing(than: step):
             // Another actor is ending the processes, so retry the step (D55).
             host.record([recorder.put(entry, at: step.node)])
@@ -276,13 +249,21 @@ struct StepRunner {
         shared.core.markCommitting(step.ticket)
         commit {
             guard shared.core.isCommitting(step.ticket) else { return }
-            if host.defersSteps || stopGate.blocks(step.node) {
+            if host.defersSteps || isBlocked(step) {
                 shared.core.postpone(step.ticket)
+                if step.request.isIrreversible { irreversibles.didPostpone(step) }
             } else {
                 beginAttempt(step, by: host.executor.post)
             }
             host.settleRun()
         }
+    }
+
+    /// Whether an attempt waits, because its scope may be about to end. The end of a scope itself waits for
+    /// a step that an operator has repeated.
+    private func isBlocked(_ step: StepExecution) -> Bool {
+        if step.request.isIrreversible { return irreversibles.blocksAttempt(of: step) }
+        return stopGate.blocks(step.node) && shared.core.steps[step.ticket]?.isRepeatedByOperator != true
     }
 
     /// Starts an attempt, using `post` to run its body after the current job.
@@ -417,7 +398,7 @@ struct StepRunner {
             permits.release(step)
             let isPlainStep =
                 step.request.commit == nil && step.request.rollback == nil && !step.request.isEphemeral
-            guard isPlainStep, !step.request.isRollback else {
+            guard isPlainStep, !step.request.isRollback, !step.request.isIrreversible else {
                 finish(step, encodedResult: value.bytes, result: .fresh(value.value))
                 return
             }

@@ -1,0 +1,53 @@
+import ApusBase
+
+/// Decides whether the result of an irreversible step can make all earlier work final (W320).
+package enum IrreversiblePlacement {
+    package typealias Node = WorkflowCore.Node
+
+    package enum Obstacle: Hashable, Sendable {
+        case race(HistoryPath)
+        case deadline(HistoryPath)
+        case reversibleChild
+        /// The step is in a concurrent branch, and this operation before the fork has a pending rollback.
+        case earlierRollback(HistoryPath)
+    }
+
+    /// - Parameter mayHaveEffect: Whether a pending rollback has anything to reverse.
+    package static func obstacle(
+        to step: Node, in core: borrowing RunCore, mayHaveEffect: (Node) -> Bool
+    ) -> Obstacle? {
+        if core.record.isReversibleChild { return .reversibleChild }
+        let history: WorkflowCore = core.history
+        let scopes: [Node] = history.ancestors(of: step)
+        var isInBranch: Bool = false
+        var earlier: [Node] = []
+        for (inner, outer) in zip(scopes, scopes.dropFirst()) {
+            switch history.form(of: inner) {
+            case .deadlineBody: return .deadline(history.path(of: outer))
+            case .branch where core.forks[outer]?.rule == .first: return .race(history.path(of: outer))
+            case .branch: isInBranch = true
+            case .plain, .reversibleAttempt, .stoppableBody, .stopWait:
+                if isInBranch { earlier += rollbacks(under: outer, besides: inner, in: history) }
+            }
+        }
+        return earlier.first(where: mayHaveEffect).map {
+            .earlierRollback(Rollbacks(in: history).reference(to: $0).operation)
+        }
+    }
+
+    /// Compares the counts first, so that each branch of a wide fork does not list the others' rollbacks.
+    private static func rollbacks(under outer: Node, besides inner: Node, in history: WorkflowCore) -> [Node]
+    {
+        let outerCount: Int = history.rollbacksByAncestor[outer.index]?.count ?? 0
+        let innerCount: Int = history.rollbacksByAncestor[inner.index]?.count ?? 0
+        guard outerCount > innerCount else { return [] }
+        let inside: Set<Node> = Set(history.rollbacks(under: inner))
+        return history.rollbacks(under: outer).filter { !inside.contains($0) }
+    }
+
+    /// Stores whether the run's parent can roll it back after it has completed.
+    package static func setReversibleChild(_ isReversible: Bool, in core: inout RunCore) {
+        core.record.isReversibleChild = isReversible
+        core.isChanged = true
+    }
+}
