@@ -4,14 +4,9 @@ Use `Client` in synchronous code and `AsyncClient` with asyncio. Both have the s
 `Worker` runs the handlers of remote steps.
 """
 
+from importlib import import_module
 from typing import TYPE_CHECKING
 
-from ._actor import AsyncActor
-from ._blobs import AsyncBlobs, AsyncBlobTransfers
-from ._blocking import Actor, Blobs, BlobTransfers, Client, Stream
-from ._client import AsyncClient
-from ._codec import Utf8Bytes
-from ._documents import ActorInfo, Blob, CommandResult, Event, Run, StreamEvent
 from ._errors import (
     AccessError,
     ApusError,
@@ -26,21 +21,43 @@ from ._errors import (
     UnreachableError,
     UserError,
 )
-from ._job import AsyncJob, Job, JobCancelled, RetryAfter, Unretryable
-from ._slots import Slots
-from ._streams import AsyncStream
+
+# These modules load on first use, because their libraries take most of the time of an import.
+_NAMES_BY_MODULE: dict[str, tuple[str, ...]] = {
+    "._actor": ("AsyncActor",),
+    "._blobs": ("AsyncBlobs", "AsyncBlobTransfers"),
+    "._blocking": ("Actor", "Blobs", "BlobTransfers", "Client", "Stream"),
+    "._client": ("AsyncClient",),
+    "._codec": ("Utf8Bytes",),
+    "._documents": ("ActorInfo", "Blob", "CommandResult", "Event", "Run", "StreamEvent"),
+    "._job": ("AsyncJob", "Job", "JobCancelled", "RetryAfter", "Unretryable"),
+    "._slots": ("Slots",),
+    "._streams": ("AsyncStream",),
+    "._worker": ("Worker",),
+}
 
 if TYPE_CHECKING:
+    from ._actor import AsyncActor
+    from ._blobs import AsyncBlobs, AsyncBlobTransfers
+    from ._blocking import Actor, Blobs, BlobTransfers, Client, Stream
+    from ._client import AsyncClient
+    from ._codec import Utf8Bytes
+    from ._documents import ActorInfo, Blob, CommandResult, Event, Run, StreamEvent
+    from ._job import AsyncJob, Job, JobCancelled, RetryAfter, Unretryable
+    from ._slots import Slots
+    from ._streams import AsyncStream
     from ._worker import Worker
 else:
 
     def __getattr__(name: str) -> object:
-        """Only a program that runs a worker imports its libraries."""
-        if name != "Worker":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from ._worker import Worker
+        for module, names in _NAMES_BY_MODULE.items():
+            if name in names:
+                globals()[name] = getattr(import_module(module, __name__), name)
+                return globals()[name]
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
-        return Worker
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
 
 
 __all__ = [
