@@ -1,0 +1,240 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Testing
+
+@testable import WorkflowTrials
+
+@Suite("W320: irreversible steps")
+struct IrreversibleTests {
+    private static let cents: Int = 300
+
+    /// Starts a run that pays, and then waits.
+    private func payout(
+        _ behaviors: [Bank.Behavior], retry: RetryPolicy = .default, looksUp: Bool = true
+    ) throws -> (Billing, Bank) {
+        let bank = Bank([Self.cents: behaviors])
+        let billing = try Billing { workflow, _ in
+            try await workflow.payOut(Self.cents, at: bank, retry: retry, looksUp: looksUp)
+            try await workflow.idle()
+        }
+        return (billing, bank)
+    }
+
+    @Test("The result makes the earlier work final")
+    func resultIsFinal() throws {
+        let (billing, bank) = try payout([.accepts])
+        #expect(try billing.entry("pay")?["irreversible"] == Payload("true"))
+        try billing.send(.cancel(rollback: true))
+        #expect(try billing.status == "cancelled" && billing.debited == Self.cents)
+        #expect(bank.state.payments == [Self.cents] && bank.state.lookUpCount == 0)
+    }
+
+    @Test("Attempts that were rejected or never sent let the earlier work be reversed")
+    func rejectionReverses() throws {
+        let (billing, bank) = try payout([.isUnreachable, .rejects])
+        try billing.node.run(for: .seconds(5))
+        #expect(try billing.status == "failed" && billing.debited == 0)
+        #expect(bank.state.lookUpCount == 0)
+    }
+
+    @Test(
+        "A step looks up its outcome before it gives up", arguments: [RetryPolicy.never, .upTo(1), .default])
+    func lookUpCompletesStep(retry: RetryPolicy) throws {
+        let (billing, bank) = try payout([.isSlow, .rejects], retry: retry)
+        bank.change { $0.failingLookUps = 5 }
+        try billing.node.run(for: .minutes(5))
+        #expect(try billing.state("deliveries") == Self.cents && billing.debited == Self.cents)
+        #expect(bank.state.payments == [Self.cents] && bank.state.lookUpCount == 6)
+    }
+
+    @Test("A step that finds nothing is in doubt", arguments: [false, true], ["complete", "fail", "repeat"])
+    func operatorSettlesDoubt(looksUp: Bool, command: String) throws {
+        let (billing, bank) = try payout([.losesRequest, .accepts], retry: .never, looksUp: looksUp)
+        try billing.node.run(for: .hours(1))
+        #expect(try billing.doubtfulTransfers.map(\.path) == ["pay"] && billing.debited == Self.cents)
+        try billing.send(.cancel(rollback: true))
+        try billing.node.run(for: .hours(1))
+        #expect(try billing.status == "waiting" && billing.debited == Self.cents)
+        switch command {
+        case "complete": try billing.settle(.completeStep(nil, result: Payload("300")))
+        case "fail": try billing.settle(.failStep(nil))
+        default:
+            var steering = Steering(.recover)
+            steering.repeats = ["pay"]
+            try billing.send(request: steering)
+        }
+        try billing.node.run(for: .seconds(1))
+        #expect(try billing.status == (command == "fail" ? "failed" : "cancelled"))
+        #expect(try billing.debited == (command == "fail" ? 0 : Self.cents))
+        #expect(bank.state.payments == (command == "repeat" ? [Self.cents] : []))
+    }
+
+    @Test("A paused step that an operator completes makes the earlier work final")
+    func pausedStepIsCompleted() throws {
+        let (billing, _) = try payout([.losesResponse])
+        try billing.send(.pause(reason: ""))
+        try billing.settle(.completeStep(nil, result: Payload("300")))
+        try billing.send(.cancel(rollback: true))
+        #expect(try billing.status == "cancelled" && billing.debited == Self.cents)
+    }
+
+    @Test("A cancellation waits for the running attempt, after which a finished workflow completes")
+    func cancellationAwaitsAttempt() throws {
+        let bank = Bank([Self.cents: [.isSlow]])
+        let billing = try Billing { workflow, _ in try await workflow.payOut(Self.cents, at: bank) }
+        #expect(try billing.send(.cancel(rollback: true)).contains("when the outcome of \"pay\" is known"))
+        #expect(try billing.status == "running")
+        bank.respond()
+        try billing.node.run(for: .seconds(1))
+        #expect(try billing.status == "completed" && billing.debited == Self.cents)
+        #expect(bank.state.requestCount == 1 && bank.state.lookUpCount == 0)
+    }
+
+    @Test(
+        "A cancellation looks up an unknown outcome, and starts no attempt",
+        arguments: [Bank.Behavior.losesResponse, .receivesLate, .isUnreachable], [false, true])
+    func cancellationLooksUp(behavior: Bank.Behavior, isPaused: Bool) throws {
+        let (billing, bank) = try payout([behavior, .accepts])
+        if isPaused { try billing.send(.pause(reason: "")) }
+        try billing.send(.cancel(rollback: true))
+        try billing.node.run(for: .minutes(1))
+        #expect(bank.state.requestCount == 1)
+        #expect(try billing.status == (behavior == .receivesLate ? "waiting" : "cancelled"))
+        #expect(try billing.debited == (behavior == .isUnreachable ? 0 : Self.cents))
+    }
+
+    @Test(
+        "An expired key is used again only after a lookup has found nothing",
+        arguments: [Bank.Behavior.losesResponse, .losesRequest], [false, true])
+    func expiredKeyNeedsLookUp(behavior: Bank.Behavior, looksUp: Bool) throws {
+        let (billing, bank) = try payout([behavior, .accepts], retry: .upTo(1), looksUp: looksUp)
+        bank.change { $0.failingLookUps = 3 }
+        try billing.outlastKeys(of: bank)
+        try billing.node.run(for: .minutes(1))
+        #expect(try billing.doubtfulTransfers.isEmpty == looksUp)
+        #expect(bank.state.payments == (looksUp || behavior == .losesResponse ? [Self.cents] : []))
+    }
+
+    @Test("No command repeats an unsettled step, and no code destroys its actor")
+    func unsettledStepBlocksRepetition() throws {
+        let bank = Bank([Self.cents: [.losesResponse]])
+        let billing = try Billing { workflow, _ in
+            _ = try await workflow.forEach("all", over: ["pay", "destroy"]) { scope, item in
+                if item == "pay" { return try await scope.payOut(Self.cents, at: bank) }
+                try await scope.sleep("later", for: .seconds(1))
+                try await scope.turn("destroy") { $0.destroy() }
+            }
+        }
+        for options in [[], .rollback, .abandon] as [Steering.Options] {
+            for command in [ActorCommand.restart(input: nil), .rewind(to: "all", isPreview: false)] {
+                let error = #expect(throws: ActorError.self) { try billing.settle(command, options) }
+                #expect(error?.message.contains("may have taken effect") == true)
+            }
+        }
+        try billing.node.run(for: .seconds(2))
+        #expect(try billing.entry("all/destroy/destroy")?["status"]?.string == "failed")
+    }
+
+    @Test("A commit that throws stalls the run, and the earlier work stays")
+    func failedCommitStalls() throws {
+        let billing = try Billing { workflow, _ in
+            try await workflow.debit(Self.cents)
+            try await workflow.irreversible("pay", input: Self.cents) { _, _ in
+            } commit: { _ in
+                throw Unretryable("no room")
+            }
+        }
+        #expect(try billing.status == "stalled")
+        try billing.send(.cancel(rollback: true))
+        #expect(try billing.status == "cancelled" && billing.debited == Self.cents)
+    }
+
+    @Test("A message whose handler has paid becomes a dead letter, although its queue has attempts")
+    func paidMessageDoesNotReturn() throws {
+        let bank = Bank()
+        let script: Payer.Script = { workflow, _ in
+            try await workflow.consume("orders", from: \.retried) { scope, _ in
+                try await scope.payOut(Self.cents, at: bank)
+                throw Unretryable("the receipt cannot be sent")
+            }
+        }
+        let billing = try Billing(script, queue: "retried")
+        try billing.node.run(for: .hours(3))
+        #expect(try billing.deadLetters(of: "retried").count == 1 && billing.debited == Self.cents)
+        #expect(bank.state.payments == [Self.cents])
+    }
+
+    @Test(
+        "The run stalls where the result could not make the earlier work final",
+        arguments: ["race", "deadline", "concurrent branch"])
+    func misplacedStepStalls(place: String) throws {
+        let bank = Bank()
+        let billing = try Billing { workflow, _ in
+            switch place {
+            case "race":
+                let branches: [Branch<Payer, Int>] = [1, 2].map { cents in
+                    Branch("pay \(cents)") { branch in
+                        try await branch.payOut(cents, at: bank)
+                        return cents
+                    }
+                }
+                _ = try await workflow.race("first", branches[0], branches[1])
+            case "deadline":
+                try await workflow.withDeadline("limit", in: .hours(1)) {
+                    try await $0.payOut(Self.cents, at: bank)
+                }
+            default:
+                try await workflow.debit(Self.cents)
+                _ = try await workflow.forEach("all", over: [1, 2]) { try await $0.transfer($1, at: bank) }
+            }
+        }
+        #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
+        #expect(billing.node.logLines(with: "is stalled").first?.contains(place) == true)
+    }
+
+    @Test("A child stalls if its parent can roll it back", arguments: [false, true])
+    func reversibleChildStalls(rollback: Bool) throws {
+        struct Payout: DurableActor {
+            func run(_ workflow: inout Workflow<Self>) async throws {
+                try await workflow.irreversible("pay", input: 1) { _, _ in }
+            }
+        }
+        struct Family: Registry {
+            var payer = Payer()
+            let payout = Payout()
+        }
+        let payer = Payer { workflow, _ in
+            try await workflow.start("child", \Family.payout, "p", rollback: rollback)
+            try await workflow.idle()
+        }
+        let node = try SteppedNode(Family(payer: payer))
+        try node.send(#""lamp""#, to: "orders", of: Billing.payer)
+        #expect(try node.status(of: "payout/p") == (rollback ? "stalled" : "completed"))
+    }
+
+    @Test("The step waits for format version 11")
+    func stepAwaitsUpgrade() throws {
+        let bank = Bank()
+        let billing = try Billing({ workflow, _ in try await workflow.payOut(1, at: bank) }, format: .v10)
+        #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
+    }
+
+    @Test("A plain step that a deploy makes irreversible keeps its key, and its errors count as unknown")
+    func deployAdoptsStep() throws {
+        let bank = Bank([Self.cents: [.losesResponse, .rejects]])
+        let billing = try Billing { workflow, _ in
+            try await workflow.debit(Self.cents)
+            try await workflow.step("pay", input: Self.cents) {
+                try await bank.pay($0, key: $1.idempotencyKey)
+            }
+        }
+        let key: Payload? = try billing.entry("pay")?["idempotencyKey"]
+        let payer = Payer { workflow, _ in try await workflow.payOut(Self.cents, at: bank) }
+        try billing.node.deploy(Payers(payer: payer))
+        try billing.node.run(for: .seconds(5))
+        #expect(try billing.status == "completed" && billing.debited == Self.cents)
+        #expect(try billing.entry("pay")?["idempotencyKey"] == key)
+    }
+}
