@@ -111,7 +111,9 @@ extension OutgoingCall {
     }
 
     fileprivate init(cancelling target: ActorAddress, _ rollback: Bool, by sender: ActorAddress) {
-        let steering = Steering(.cancel(rollback: rollback), by: sender.description)
+        // Stored histories have this call without the member `rollback`, unless it is true.
+        let command = Steering.Command(.cancel(rollback: rollback ? true : nil))
+        let steering = Steering(command, by: sender.description)
         self.init(.cancelRun(command: steering.document.bytes), of: target)
     }
 }

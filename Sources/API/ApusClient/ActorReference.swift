@@ -172,12 +172,14 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// ```swift
     /// try await client.order("order-123").steer(.recover, by: "ada")
     /// ```
+    ///
+    /// The command is refused if it would repeat an unreversed operation that `names` does not have.
     @discardableResult
     public func steer(
-        _ command: Steering.Command, options: Steering.Options = [], reason: String = "",
-        by person: String = ""
+        _ command: Steering.Command, options: Steering.Options = [], repeating names: [String] = [],
+        reason: String = "", by person: String = ""
     ) async throws -> SteeringOutcome {
-        try await steer(Steering(command), options: options, reason: reason, by: person)
+        try await steer(Steering(command), options: options, repeating: names, reason: reason, by: person)
     }
 
     /// Applies a command that a factory of `Steering` has created, and records `person` as its author.
@@ -187,16 +189,26 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// ```
     @discardableResult
     public func steer(
-        _ command: Steering, options: Steering.Options = [], reason: String = "", by person: String = ""
+        _ command: Steering, options: Steering.Options = [], repeating names: [String] = [],
+        reason: String = "", by person: String = ""
     ) async throws -> SteeringOutcome {
-        let steering: Steering = command.with(options: options, reason: reason, by: person)
+        let steering: Steering = command.with(options: options, repeating: names, reason: reason, by: person)
         return try await withUnwrappedErrors { try await connection.steer(address, steering) }
     }
 
-    /// Destroys the actor and deletes its data.
+    /// Destroys the actor and deletes its data, unless that would discard a rollback.
     public func destroy() async throws {
         try requireUnambiguous("destroy", input: NoInput.self)
         try await withUnwrappedErrors { try await connection.destroy(address) }
+    }
+
+    /// Destroys the actor, and discards the rollbacks that `.noRollback` and `.abandon` accept.
+    public func destroy(options: Steering.Options) async throws {
+        guard Steering.Options([.noRollback, .abandon]).isSuperset(of: options) else {
+            throw ActorError.validation("destroy does not support one of these options", field: "options")
+        }
+        let deletion: ActorRequest.Operation = .delete(CommandCondition(options: options))
+        _ = try await withUnwrappedErrors { try await connection.perform(deletion, on: address) }
     }
 }
 

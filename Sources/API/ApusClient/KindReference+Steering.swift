@@ -47,16 +47,19 @@ extension KindReference {
     /// - Parameters:
     ///   - command: The command.
     ///   - options: The options of the command.
+    ///   - names: The unreversed operations that the command may repeat.
     ///   - filter: The conditions. Without statuses, it selects those to which the command applies.
     ///   - person: The author to record.
     ///   - progress: Called with the outcome for each actor.
     @discardableResult
     public func steer(
-        _ command: Steering.Command, options: Steering.Options = [], where filter: ActorFilter,
-        by person: String = "",
+        _ command: Steering.Command, options: Steering.Options = [], repeating names: [String] = [],
+        where filter: ActorFilter, by person: String = "",
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
-        try await steer(Steering(command), options: options, where: filter, by: person, progress: progress)
+        try await steer(
+            Steering(command), options: options, repeating: names, where: filter, by: person,
+            progress: progress)
     }
 
     /// Applies a command that a factory of `Steering` has created to all actors that match a filter.
@@ -67,17 +70,18 @@ extension KindReference {
     /// - Parameters:
     ///   - command: The command.
     ///   - options: The options of the command.
+    ///   - names: The unreversed operations that the command may repeat.
     ///   - filter: The conditions. Without statuses, it selects those to which the command applies.
     ///   - person: The author to record.
     ///   - progress: Called with the outcome for each actor.
     @discardableResult
     public func steer(
-        _ command: Steering, options: Steering.Options = [], where filter: ActorFilter,
-        by person: String = "",
+        _ command: Steering, options: Steering.Options = [], repeating names: [String] = [],
+        where filter: ActorFilter, by person: String = "",
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
         try filter.validateForCommand()
-        let steering: Steering = command.with(options: options, by: person)
+        let steering: Steering = command.with(options: options, repeating: names, by: person)
         let statuses =
             filter.statuses.isEmpty
             ? steering.listedStatuses(with: filter) : try filter.statuses.map(ActorFilter.status)

@@ -8,6 +8,7 @@ package struct AttemptLog: Hashable, Sendable {
         var tail: LogTail?
         var unknownOutcome: Bool?
         var phase: IrreversiblePhase?
+        var singleAttempt: Bool?
     }
 
     /// Keeps the log as small as a pointer, because each history entry has one and most are empty.
@@ -23,14 +24,15 @@ package struct AttemptLog: Hashable, Sendable {
     package init(
         failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil,
         input: [UInt8]? = nil, tail: LogTail? = nil, unknownOutcome: Bool? = nil,
-        phase: IrreversiblePhase? = nil
+        phase: IrreversiblePhase? = nil, singleAttempt: Bool? = nil
     ) {
         let hasJobData: Bool = checkpoint != nil || origin != nil
-        guard !failures.isEmpty || hasJobData || input != nil || tail != nil || phase != nil else { return }
+        let hasMarks: Bool = phase != nil || singleAttempt != nil
+        guard !failures.isEmpty || hasJobData || input != nil || tail != nil || hasMarks else { return }
         storage = .filled(
             Contents(
                 failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
-                unknownOutcome: unknownOutcome, phase: phase))
+                unknownOutcome: unknownOutcome, phase: phase, singleAttempt: singleAttempt))
     }
 
     private mutating func update(_ change: (inout Contents) -> Void) {
@@ -39,7 +41,8 @@ package struct AttemptLog: Hashable, Sendable {
         change(&new)
         self = AttemptLog(
             failures: new.failures, checkpoint: new.checkpoint, origin: new.origin, input: new.input,
-            tail: new.tail, unknownOutcome: new.unknownOutcome, phase: new.phase)
+            tail: new.tail, unknownOutcome: new.unknownOutcome, phase: new.phase,
+            singleAttempt: new.singleAttempt)
     }
 
     /// The most recent failed attempts, oldest first.
@@ -94,6 +97,15 @@ package struct AttemptLog: Hashable, Sendable {
         set { update { $0.phase = newValue } }
     }
 
+    /// Whether the step was limited to one attempt when it failed. Requires format version 11.
+    var singleAttempt: Bool? {
+        get {
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.singleAttempt
+        }
+        set { update { $0.singleAttempt = newValue } }
+    }
+
     /// Whether any failed attempt may have taken effect, including those that the log no longer lists.
     package var hasUnknownOutcome: Bool { storedUnknownOutcome ?? impliesUnknownOutcome }
 
@@ -117,6 +129,7 @@ package struct AttemptLog: Hashable, Sendable {
     /// The version of `HistoryEntry` that the log needs, if that is 15 or later.
     var entryVersion: UInt8? {
         guard case .filled(let contents) = storage else { return nil }
+        if contents.singleAttempt != nil { return 24 }
         if contents.phase != nil { return 23 }
         if contents.unknownOutcome != nil { return 21 }
         if contents.tail != nil { return 17 }

@@ -11,8 +11,9 @@ package struct HistoryEntry: Hashable, Sendable {
     /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
     /// messages; 17, the log lines of steps; 18, the error values of branches, and released messages;
     /// 19, the pruned rollbacks of loops; 20, generated values, and the fan-out items with a random encoding;
-    /// 21, the unknown outcomes of steps; 22, the roles of the branches of a race; 23, irreversible steps.
-    package static let version: UInt8 = 23
+    /// 21, the unknown outcomes of steps; 22, the roles of the branches of a race; 23, irreversible steps;
+    /// 24, whether a failed step had a single attempt.
+    package static let version: UInt8 = 24
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 

@@ -305,6 +305,7 @@ package enum HistoryOperation: Hashable, Sendable {
         if version > 16 { writer.optional(log.tail) { $1.write(to: &$0) } }
         if version > 20 { writer.optional(log.storedUnknownOutcome) { $0.bool($1) } }
         if version > 22 { writer.optional(log.phase) { $0.byte($1.rawValue) } }
+        if version > 23 { writer.optional(log.singleAttempt) { $0.bool($1) } }
     }
 
     private static func readStep(
@@ -335,6 +336,10 @@ package enum HistoryOperation: Hashable, Sendable {
             unknownOutcome = try reader.optional { reader throws(WireError) in try reader.bool() }
         }
         let phase: IrreversiblePhase? = version > 22 ? try readPhase(of: kind, &reader) : nil
+        var singleAttempt: Bool?
+        if version > 23 {
+            singleAttempt = try reader.optional { reader throws(WireError) in try reader.bool() }
+        }
         let mayHaveJobs = kind == .step && origin != nil
         guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
             throw .invalid("a failed job has no origin")
@@ -356,7 +361,7 @@ package enum HistoryOperation: Hashable, Sendable {
         if state == .retrying(at: StepState.doubtRetryTime) { state = .inDoubt }
         let log = AttemptLog(
             failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
-            unknownOutcome: unknownOutcome, phase: phase)
+            unknownOutcome: unknownOutcome, phase: phase, singleAttempt: singleAttempt)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 

@@ -46,8 +46,7 @@ extension ActorError.Code {
     /// A migration of the actor's database failed, or newer code has migrated it.
     public static let databaseUnreadable = Self(
         "actor.database_unreadable", 503, "Read the node's log, then deploy corrected migrations.")
-    /// The run that reads this queue has ended. The message will not be processed, unless the metadata has
-    /// `pendingMessage`.
+    /// The run that reads this queue has ended. The message will not be processed.
     public static let runEnded = Self(
         "actor.run_ended", 400, "Send to another actor, or run `apus runs restart`.")
     /// The run that you awaited failed.
@@ -66,6 +65,10 @@ extension ActorError.Code {
     public static let rollbackOwed = Self(
         "actor.rollback_owed", 409,
         "Retry or resolve each rollback as the message advises, or pass `--abandon`.")
+    /// The command would repeat an effect, discard a rollback or reuse a message, and its request does not
+    /// accept that. Nothing was changed.
+    public static let acceptanceRequired = Self(
+        "actor.acceptance_required", 409, "Choose one of the commands that the message lists.")
     /// A step that cannot be retried is in progress.
     public static let notPausable = Self(
         "actor.not_pausable", 409, "Repeat the command after the step finishes.")
@@ -370,8 +373,8 @@ extension ActorError.Code {
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
         actionTimedOut, actionInterrupted, codeTrapped, actorQuarantined, actorParked, stateUnreadable,
         databaseUnreadable,
-        runEnded, runFailed, runCancelled, notRecoverable, rollbackOwed, notPausable, notRestorable,
-        halfRestored,
+        runEnded, runFailed, runCancelled, notRecoverable, rollbackOwed, acceptanceRequired, notPausable,
+        notRestorable, halfRestored,
         internalError, unreadableReply, queueUnknown, queueFull, messageExpired, messageCancelled,
         messageUnanswered,
         eventUnknown, outboxFull,

@@ -36,7 +36,7 @@ extension Steering.Command {
     public static func pause(reason: String) -> Self { Self(.pause(reason: reason)) }
 
     /// Cancels the run without deleting the actor. The run's code observes the cancellation.
-    /// - Parameter rollback: Whether to run the compensations of the run's steps first.
+    /// - Parameter rollback: Whether to run the rollbacks of the run's steps first. `false` discards them.
     public static func cancel(rollback: Bool) -> Self { Self(.cancel(rollback: rollback)) }
 
     /// Rewinds the run to an operation, and executes that operation and all later ones again.

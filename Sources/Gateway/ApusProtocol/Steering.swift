@@ -20,10 +20,17 @@ public struct Steering: Hashable, Sendable {
         public static let preview: Options = Options(rawValue: 1)
         /// Makes `restart` or `rewind` first reverse the work that it repeats, and return its messages.
         public static let rollback: Options = Options(rawValue: 2)
-        /// Allows `restart`, `rewind` or `redeliver` to repeat work whose rollback is owed.
+        /// Allows `restart`, `rewind` or `redeliver` to repeat work whose rollback is owed, and a deletion
+        /// to discard the rollbacks that are owed or due.
         public static let abandon: Options = Options(rawValue: 4)
         /// Makes `recover` continue a run that a changed step input has stalled, with its recorded inputs.
         public static let acceptInputs: Options = Options(rawValue: 8)
+        /// Lets a deletion discard the rollbacks of an unfinished run, whose work then stays in effect.
+        public static let noRollback: Options = Options(rawValue: 16)
+        /// Makes `restart` or `rewind` deliver the messages again that the run has already used.
+        public static let redeliverMessages: Options = Options(rawValue: 32)
+        /// Makes `restart` or `rewind` continue without the messages that the run has already used.
+        public static let discardMessages: Options = Options(rawValue: 128)
         /// Lets `resendUndelivered` or `runSchedule` execute an action again that failed after a change.
         public static let repeatChanges: Options = Options(rawValue: 64)
     }
@@ -42,8 +49,8 @@ public struct Steering: Hashable, Sendable {
     package var condition: CommandCondition = CommandCondition()
     /// The options of the command.
     public var options: Options = []
-    /// The names or paths of the operations that `recover` attempts again, although they are in doubt or
-    /// their called action failed after a change. `*` selects all of them.
+    /// The names or paths of the operations that the command may repeat, although they may have taken effect
+    /// and are not reversed. `*` accepts all of them.
     public var repeats: [String] = []
     /// The reason for a command whose case has no such parameter.
     package var givenReason: String = ""
@@ -66,8 +73,11 @@ public struct Steering: Hashable, Sendable {
     }
 
     /// Returns the command with further options, and with a reason and an author unless they are empty.
-    package func with(options: Options, reason: String = "", by: String = "") -> Steering {
+    package func with(
+        options: Options, repeating names: [String] = [], reason: String = "", by: String = ""
+    ) -> Steering {
         var steering: Steering = self
+        steering.repeats += names
         steering.options.formUnion(options)
         if !reason.isEmpty { steering.givenReason = reason }
         if !by.isEmpty { steering.by = by }
@@ -164,8 +174,8 @@ extension Steering {
     /// - Parameters:
     ///   - name: The command's name, such as `pause`.
     ///   - document: `null`, or a JSON object with any of `by`, `reason`, `rollback`, `step`, `preview`,
-    ///     `schedule`, `queue`, `message`, `to`, `input`, `abandon`, `acceptInputs`, `repeat`, `id`, `all`
-    ///     and `ifStatus`.
+    ///     `schedule`, `queue`, `message`, `to`, `input`, `abandon`, `acceptInputs`, `repeat`, `messages`,
+    ///     `id`, `all` and `ifStatus`.
     /// - Throws: A validation error if an argument is missing or has the wrong type.
     public init?(name: String, document: Payload) throws(ActorError) {
         let definition = Self.definitions.first { $0.name == name }

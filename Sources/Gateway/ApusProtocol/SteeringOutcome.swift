@@ -57,6 +57,8 @@ package struct PlanTotals: Codable, Hashable, Sendable {
     package var deadLetters: Int = 0
     package var notRedelivered: Int = 0
     package var deleted: Int = 0
+    /// The options without which the command is refused, or nil if it lacks none.
+    package var needs: Acceptance?
 
     package init() {}
 }

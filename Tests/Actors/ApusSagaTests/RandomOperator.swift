@@ -76,9 +76,14 @@ struct RandomOperator {
     /// Previews a command and then gives it. Returns its detail, or nil if it has changed nothing.
     @discardableResult
     mutating func give(_ command: ActorCommand, _ options: Steering.Options = []) throws -> String? {
-        let steering = Steering(performing: command, options: options).with(options: [], reason: "by hand")
+        var steering = Steering(performing: command, options: options).with(options: [], reason: "by hand")
         let recordCount: Int = billing.node.store.recordCount
-        let preview: Result<SteeringOutcome, ActorError> = try outcome(of: steering.asPreview)
+        var preview: Result<SteeringOutcome, ActorError> = try outcome(of: steering.asPreview)
+        if let needs = try? preview.get().plan?.needs {
+            steering = steering.accepting(needs, messages: .redeliverMessages)
+            preview = try outcome(of: steering.asPreview)
+            try #require((try? preview.get().plan?.needs) == nil, "\(preview) \(steps)")
+        }
         // These two previews wake the actor, because only its code knows the step.
         if !["fail-step", "complete-step"].contains(steering.name) {
             try #require(billing.node.store.recordCount == recordCount, "\(preview) \(steps)")

@@ -69,51 +69,22 @@ struct RepeatedWorkAdviceTests {
     }
 
     @Test(
-        "W291: an advised command that charges twice warns of it", arguments: Scope.allCases, Work.allCases)
-    func secondChargeIsAnnounced(scope: Scope, work: Work) throws {
+        "W300: an advised command is refused, or charges once", arguments: Scope.allCases, Work.allCases)
+    func adviceChargesOnce(scope: Scope, work: Work) throws {
         let shop: SagaShop = try makeFailedShop(scope, work)
         try #require(try shop.status() == "failed")
         let remedies: [Remedy] = try example(in: shop).remedies(for: .failed)
         for remedy in remedies where remedy.arguments[1] != "show" {
             let copy: SagaShop = try makeFailedShop(scope, work)
             copy.provider.set([:])
-            try copy.follow(remedy.arguments)
-            let isChargedTwice: Bool = copy.provider.open.count { $0.service == "card" } > 1
-            let namesCharge: Bool = remedy.purpose.contains(work == .prunedLoop ? "months\"" : "card\"")
-            if remedy.arguments[1] == "restart" {
-                #expect(remedy.purpose.contains("repeats every step"))
-            } else {
-                #expect(namesCharge == isChargedTwice, "\(remedy)")
+            copy.node.confirmsPlans = false
+            do {
+                try copy.follow(remedy.arguments)
+            } catch let error as ActorError where error.is(.acceptanceRequired) {
+                #expect(try copy.status() == "failed")
             }
+            #expect(copy.provider.open.count { $0.service == "card" } == 1, "\(remedy)")
         }
-    }
-
-    @Test("W291: the advice to start a failed child again names the work that its parent repeats")
-    func rewindToChildNamesWork() throws {
-        let late: Sale.Script = { workflow, _ in
-            try await workflow.withDeadline("booking", in: .seconds(5)) { try await $0.idle() }
-        }
-        let shop = try SagaShop(child: late) { workflow, provider in
-            try await workflow.start("pay", \Sales.sale, "child", input: "lamp", endOfParent: .cancels)
-            try await Self.charge(.checkpoint, in: &workflow, provider)
-            try await workflow.awaitRun("result", \Sales.sale, "child")
-        }
-        try shop.node.run(for: .minutes(5))
-        let rewind: Remedy? = try example(in: shop).remedies(for: .failed).first {
-            $0.arguments[1] == "rewind"
-        }
-        #expect(rewind?.purpose.contains(#""card""#) == true)
-    }
-
-    @Test("W291: the advice for a dead letter warns that its handler starts over")
-    func redeliveryWarns() throws {
-        let address: ActorAddress = try #require(ActorAddress(path: SagaShop.sale))
-        let example = ProblemExample(
-            address, status: .waiting, subject: .deadLetter(7, queue: "orders:failed"))
-        let redeliveries: [Remedy] = example.remedies(for: .deadLetters).filter {
-            $0.arguments[1] == "redeliver"
-        }
-        #expect(redeliveries.map { $0.purpose.contains("not rolled back") } == [true, true])
     }
 
     @Test("A rewind is advised if a restart would start a finished child again")

@@ -28,20 +28,6 @@ extension SagaShop {
         for child in example.advice?.awaitedChildren ?? [] where try closer(of: child.address) == "parent" {
             example.addClosedChild(child, childAdvice: try advice(of: child.address))
         }
-        guard example.status == .failed else { return }
-        for remedy in example.remedies(for: .failed) where remedy.arguments[1] == "rewind" {
-            try expectRepeatedWork(in: remedy, for: example.address.description)
-        }
-    }
-
-    /// W291: the advice for a rewind has every clause of its preview that names repeated work.
-    private func expectRepeatedWork(in remedy: Remedy, for actor: String) throws {
-        let rewind = ActorCommand.rewind(to: remedy.arguments.last ?? "", isPreview: true)
-        let preview: String = try send(rewind, .rollback, to: actor)
-        for clause in preview.split(separator: "; ") where clause.hasPrefix("these ") {
-            guard clause.contains("repeat") || clause.contains("run again") else { continue }
-            #expect(remedy.purpose.contains(clause))
-        }
     }
 
     private func advice(of actor: String) throws -> ReadAdvice.Output {
@@ -59,6 +45,24 @@ extension SagaShop {
             return try send(.rewind(to: arguments.last ?? "", isPreview: false), options, to: actor)
         case "cancel": return try send(.cancel(rollback: false), to: actor)
         default: throw ActorError("unknown_remedy", "\(arguments)")
+        }
+    }
+
+    /// Gives a command that accepts nothing, and returns whether the node has refused it without a change.
+    func isRefused(
+        _ command: ActorCommand, _ options: Steering.Options = [], by actor: String = sale
+    ) throws -> Bool {
+        node.confirmsPlans = false
+        defer { node.confirmsPlans = true }
+        let paths: [String?] = try entries(of: actor).map { $0["path"]?.string }
+        let commands: String? = try node.json("run", "steering", of: actor)
+        do {
+            try send(command, options, to: actor)
+            return false
+        } catch let error as ActorError where error.is(.acceptanceRequired) {
+            #expect(try entries(of: actor).map { $0["path"]?.string } == paths)
+            #expect(try node.json("run", "steering", of: actor) == commands)
+            return true
         }
     }
 

@@ -176,7 +176,9 @@ struct SagaTrial {
             return
         }
         do {
-            try shop.send(command, options, to: advice.actor)
+            if try shop.isRefused(command, options, by: advice.actor) {
+                try shop.send(command, options, to: advice.actor)
+            }
         } catch let error as ActorError {
             violations.append("the advice was rejected: \(error.message)")
         }

@@ -79,8 +79,7 @@ struct StepSettlementTests {
         #expect(try billing.settle(.completeStep("first", result: nil)).contains("outcome is unknown"))
         try billing.node.run(for: .seconds(1))
         try billing.settle(.failStep("second"))
-        let warning: String = Remedy.unknownOutcomeWarning(for: #""second""#, keepsKey: true)
-        #expect(try billing.send(.recover) == #"the run will retry "second""# + warning)
+        #expect(try billing.send(.recover) == #"the run will retry "second""#)
     }
 
     @Test("One of several retrying steps must be named, and a paused run stays paused")

@@ -42,6 +42,29 @@ struct DoubtFormatTests {
         #expect(try HistoryEntry.decode(bytes) == step)
     }
 
+    @Test("A failed step stores its single attempt with version 24")
+    func singleAttemptIsStored() throws {
+        let failure = FailureRecord(type: "Declined", message: "")
+        let failed = HistoryOperation.step(
+            .failed(failure, timedOut: false), attempts: 1, log: AttemptLog(), startedAt: 1)
+        #expect(failed.notingLimit(isSingleAttempt: false) == failed)
+        let step: HistoryEntry = entry(failed.notingLimit(isSingleAttempt: true))
+        let bytes: [UInt8] = step.encoded()
+        #expect(bytes.first == 24 && bytes.contains([0, 1, 1, 2] as [UInt8]))
+        #expect(try HistoryEntry.decode(bytes).operation.isFailedSingleAttempt)
+    }
+
+    @Test("A pending command stores that it discards messages")
+    func discardedMessagesAreStored() throws {
+        let options = RepeatOptions(rollsBack: true, discardsMessages: true)
+        let command = PendingCommand(.rewind(to: "a"), after: [4], options: options)
+        var writer = ByteWriter(capacity: 16)
+        command.write(to: &writer)
+        #expect(writer.bytes == [4, 3, 1, 0, 0, 1, 97, 1, 4])
+        var reader = ByteReader(writer.bytes)
+        #expect(try PendingCommand.read(&reader) == command)
+    }
+
     @Test(
         "The failures of an older entry imply its unknown outcome",
         arguments: [

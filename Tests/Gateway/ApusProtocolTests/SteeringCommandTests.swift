@@ -18,6 +18,23 @@ import Testing
         }
     }
 
+    @Test("Every acceptance survives the wire, and a cancellation without `rollback` has made no choice")
+    func acceptancesRoundTrip() throws {
+        let commands: [Steering] = [
+            Steering(.restart()).with(options: .discardMessages, repeating: ["charge"]),
+            Steering(.rewind(to: "read"), options: [.rollback, .redeliverMessages]),
+            Steering(.redeliver(queue: "jobs:failed")).with(options: [], repeating: ["*"]),
+            Steering(.cancel(rollback: false)), Steering(performing: .cancel(rollback: nil)),
+        ]
+        for steering in commands {
+            #expect(try Steering(name: steering.name, document: steering.document) == steering)
+            #expect(try steering.definition.ignoredNames(body: steering.document) == [])
+        }
+        let deletion = ActorRequest.Operation.delete(CommandCondition(options: [.noRollback, .abandon]))
+        let parsed = try ActorRequest.Operation(calling: deletion.definition.action, input: deletion.input)
+        #expect(parsed.input == deletion.input && parsed.input["rollback"]?.boolean == false)
+    }
+
     @Test("A queue's name cannot turn a command into another")
     func reservedQueuesAreOrdinaryOnTheWire() throws {
         for queue in ["apus:rollbacks", "apus:undelivered"] {

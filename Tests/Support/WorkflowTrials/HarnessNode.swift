@@ -241,6 +241,10 @@ package final class HarnessNode<R: Registry>: Sendable {
                 instance.store.onCrash { once.resume(nil) }
                 instance.host.submit(request) { once.resume($0) }
             }
+            // Confirm the plan of a refused command, as a terminal does.
+            if case .failure(let error)? = outcome, let confirmed = operation.confirmed(after: error) {
+                return try await perform(kind, key, confirmed, as: identity)
+            }
             if let outcome { return try outcome.get() }
             crash(incarnation: instance.number)
         }

@@ -102,10 +102,6 @@ final class CommandInputTests: Sendable {
             for remedy in remedies { _ = try parse(remedy.arguments) }
             return remedies.map(\.command)
         }
-        let deadLetter = ProblemExample(address, status: .waiting, subject: .deadLetter(7, queue: "q"))
-        for remedy in deadLetter.remedies(for: .deadLetters) {
-            #expect(remedy.purpose.contains("handler starts over") == remedy.arguments.contains("redeliver"))
-        }
         #expect(try commands(.failed) == ["apus runs show order/a", "apus actors delete order/a"])
         advice.hasUnfinishedWork = true
         advice.canRestart = true

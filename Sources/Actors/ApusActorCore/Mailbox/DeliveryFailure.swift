@@ -25,6 +25,9 @@ package struct DeliveryFailure: Hashable, Sendable {
     package var deliveryCount: UInt64 = 1
     /// Whether the message is a request whose response is this failure. `QueuedMessage` encodes it.
     package var isAnswered: Bool = false
+    /// The names of the operations that a redelivery would repeat, or nil if they were not recorded.
+    /// `QueuedMessage` encodes it.
+    package var unreversed: [String]?
 
     package init(
         type: String, message: String, errorDescription: String? = nil, step: Step? = nil,
@@ -39,7 +42,8 @@ package struct DeliveryFailure: Hashable, Sendable {
 
     var byteCount: Int {
         let texts: [String?] = [type, message, errorDescription, step?.path, decision]
-        return texts.reduce(0) { $0 + ($1?.utf8.count ?? 0) }
+        let nameBytes: Int = (unreversed ?? []).reduce(0) { $0 + $1.utf8.count }
+        return texts.reduce(nameBytes) { $0 + ($1?.utf8.count ?? 0) }
     }
 
     func write(to writer: inout ByteWriter) {

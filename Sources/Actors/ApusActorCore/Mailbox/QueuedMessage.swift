@@ -4,8 +4,8 @@ import ApusBase
 package struct QueuedMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 adds the delay, priority and delivery count, version 3 the key
     /// hash, version 4 the sender's request context, version 5 the original number, and version 6 the
-    /// failure. Version 7 has the same layout, and marks an answered request. A message is written in the
-    /// oldest version that can represent it.
+    /// failure. Version 7 adds whether it is an answered request, and the unreversed work.
+    /// A message is written in the oldest version that can represent it.
     package static let version: UInt8 = 7
     /// The size of the range of message numbers reserved for each log position. Deriving numbers from the log
     /// position keeps them unique, even if the actor is destroyed and created again.
@@ -86,7 +86,7 @@ package struct QueuedMessage: Hashable, Sendable {
     private var oldestVersion: UInt8 {
         if originalNumber != nil {
             guard let failure else { return 5 }
-            return failure.isAnswered ? 7 : 6
+            return failure.unreversed == nil ? 6 : 7
         }
         if sender != nil { return 4 }
         if keyHash != 0 { return 3 }
@@ -112,6 +112,11 @@ package struct QueuedMessage: Hashable, Sendable {
             writer.optional(sender) { $0.blob($1) }
             writer.varint(originalNumber)
             failure?.write(to: &writer)
+            if let failure, let names = failure.unreversed {
+                writer.bool(failure.isAnswered)
+                writer.varint(names.count)
+                for name in names { writer.string(name) }
+            }
         } else if let sender {
             writer.blob(sender)
         }
@@ -140,7 +145,15 @@ package struct QueuedMessage: Hashable, Sendable {
             message.originalNumber = try reader.varint()
         }
         if version > 5 { message.failure = try DeliveryFailure(from: &reader) }
-        if version > 6 { message.failure?.isAnswered = true }
+        if version > 6 {
+            let isAnswered: Bool = try reader.bool()
+            var names: [String] = []
+            for _ in 0..<(try reader.count("unreversed operations", limit: 100)) {
+                names.append(try reader.string())
+            }
+            message.failure?.isAnswered = isAnswered
+            message.failure?.unreversed = names
+        }
         try reader.finish()
         return message
     }

@@ -139,8 +139,7 @@ extension LiveActor: QueueHost {
 
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
         guard !hasRunEnded else {
-            let pending = parts.queues.mailbox.containsMessage(message) ? message : nil
-            return whenCommitted { request.reply(.failure(.runEnded.adding(pendingMessage: pending))) }
+            return whenCommitted { request.reply(.failure(.runEnded)) }
         }
         if let rejection = lifecycle.rejection {
             return rejectParked(request, rejection.adding(pendingMessage: message))

@@ -37,6 +37,7 @@ extension LiveActor {
         case .request(let queue, let body, let timeout, let options):
             parts.queues.intake.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
+            guard admitsDeletion(request, CommandCondition()) else { return }
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (.destroyed, try destroyInstance(for: request, at: now))
             }
@@ -45,6 +46,7 @@ extension LiveActor {
             if condition.skipsKept, (try? parts.retention.isExempt(self)) != false {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }
+            guard admitsDeletion(request, condition) else { return }
             let detail = DescribedActor.live(self).deletionDetail
             let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
@@ -55,6 +57,19 @@ extension LiveActor {
         case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard handles all other operations itself.
         default: request.reply(.failure(.internalError))
+        }
+    }
+
+    /// Refuses a client's deletion that would discard a rollback. Another actor's deletion waits instead.
+    private func admitsDeletion(_ request: ShardRequest, _ condition: CommandCondition) -> Bool {
+        if request.isStoredCall { return true }
+        do {
+            try DescribedActor.live(self).checkDeletion(
+                accepting: condition.options, includesKept: !condition.skipsKept)
+            return true
+        } catch {
+            replyToRead(request, with: .failure(error))
+            return false
         }
     }
 

@@ -10,8 +10,10 @@ extension QueuePart {
     /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
     /// - Parameter cause: The failure that the dead letters keep, if it differs from `error`.
     /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
+    /// - Parameter unreversed: The work that a redelivery would repeat, by the number of the message.
     func fail(
-        _ messages: [TakenMessage], _ error: any Error, cause: DeliveryFailure? = nil, _ host: any QueueHost
+        _ messages: [TakenMessage], _ error: any Error, cause: DeliveryFailure? = nil,
+        unreversed: [UInt64: [String]] = [:], _ host: any QueueHost
     ) -> (operations: [TurnOperation], notify: () -> Void) {
         guard !messages.isEmpty else { return ([], {}) }
         let cause: DeliveryFailure = cause ?? describe(error, host)
@@ -25,7 +27,7 @@ extension QueuePart {
                 operations += expired.flatMap { delete($0, with: expiry, host) }
                 failures += expired.map { ($0.number, expiry) }
             }
-            operations += deadLetter(letters, in: queue, because: cause, host)
+            operations += deadLetter(letters, in: queue, because: cause, unreversed: unreversed, host)
         }
         operations += messages.flatMap { storeReply(to: $0, .failure(error), host) }
         return (
@@ -44,7 +46,8 @@ extension QueuePart {
     }
 
     private func deadLetter(
-        _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure, _ host: any QueueHost
+        _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure,
+        unreversed: [UInt64: [String]], _ host: any QueueHost
     ) -> [TurnOperation] {
         logDeadLetters(count: messages.count, in: queue, host)
         // Ignore all limits, because the messages were already acknowledged. A run that can wait for room
@@ -57,8 +60,10 @@ extension QueuePart {
                 sender: message.sender)
             var failure: DeliveryFailure = cause
             failure.deliveryCount = message.deliveryCount
-            let isRequest: Bool = message.requester != nil || host.hasWaiters(of: message.number)
-            failure.isAnswered = isRequest && host.admission.version.supports(.answeredDeadLetters)
+            if host.admission.version.supports(.unreversedWork) {
+                failure.isAnswered = message.requester != nil || host.hasWaiters(of: message.number)
+                failure.unreversed = unreversed[message.number] ?? []
+            }
             return enqueue(letter, origin: message.firstNumber, failure: failure, host).map { .put($0) }
         }
     }

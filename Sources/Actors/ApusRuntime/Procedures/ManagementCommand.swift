@@ -70,7 +70,10 @@ struct ManagementCommand {
         guard steering.actorCommand.supportedOptions.isSuperset(of: steering.options) else {
             throw .validation("\(steering.name) does not support one of these options", field: "options")
         }
-        guard steering.repeats.isEmpty || steering.actorCommand == .recover else {
+        if steering.options.isSuperset(of: [.redeliverMessages, .discardMessages]) {
+            throw .validation("messages are either redelivered or discarded", field: "messages")
+        }
+        guard steering.repeats.isEmpty || steering.actorCommand.acceptsRepeats else {
             throw .validation("\(steering.name) does not support \"repeat\"", field: "repeat")
         }
     }
@@ -108,14 +111,15 @@ struct ManagementCommand {
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
                 childEnding: request.childEnding, hasCode: !actor.lifecycle.isCommandOnly,
-                claimActor: claimActor, recordCommand: recordCommand,
+                actions: RepeatedActions(kinds: actor.shard.kinds), claimActor: claimActor,
+                recordCommand: recordCommand,
                 checkRepetition: { try repetition.perform($0) }))
     }
 
     /// Executes the command. After `.recorded`, its handler is responsible for the reply.
     private func dispatch() throws -> RunCommandResult {
         let commands: RunCommands = runCommands
-        let messages = MessageCommands(actor: actor, options: steering.options, recordCommand: recordCommand)
+        let messages = MessageCommands(actor: actor, steering: steering, recordCommand: recordCommand)
         let steps = StepSettlement(commands: commands, retryLater: retryInLaterRound)
         let undelivered = UndeliveredCommands(actor: actor, recordCommand: recordCommand)
         switch steering.actorCommand {
@@ -126,10 +130,9 @@ struct ManagementCommand {
             if !deferIfParked() { return try commands.restart(input: input?.bytes) }
         case .recover:
             try requireRunnableCode()
-            let actions = RepeatedActions(kinds: actor.shard.kinds)
             let doubts = DoubtCommands(commands: commands, retryLater: retryInLaterRound)
             return try RecoveryCommands(commands: commands).recover(
-                checking: actions, resume: resume, repeatDoubts: doubts.attemptAgain)
+                resume: resume, repeatDoubts: doubts.attemptAgain)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)
@@ -158,7 +161,7 @@ struct ManagementCommand {
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
             if isMoot || !deferIfParked() {
                 return try RunClosing(commands: commands).cancel(
-                    rollback: rollback, isOperator: isFromOperator)
+                    rollback: rollback == true, isOperator: isFromOperator)
             }
         case .park: return result(of: park)
         case .release: return try result(of: release)

@@ -11,10 +11,11 @@ struct MessageCommands {
     private static let batchBytesMax = 1 << 20
 
     let actor: LiveActor
-    let options: Steering.Options
+    let steering: Steering
     /// Adds the command to the run record, and prepares a response that contains `detail`.
     let recordCommand: (_ detail: String) -> RunChange
 
+    private var options: Steering.Options { steering.options }
     private var queues: QueuePart { actor.parts.queues }
     private var contents: QueueContents { QueueContents(queues, of: actor.kind, at: actor.now) }
 
@@ -144,11 +145,12 @@ struct MessageCommands {
         let moved: [QueuedMessage] = letters.filter { numbers.contains($0.number) }
         let subject: String = moved.count == 1 ? "message \(moved[0].number)" : "\(moved.count) messages"
         let correction: String = body == nil ? "" : " with a corrected body"
-        let warning: String = UncertainSteps.warning(forRedelivering: moved)
         let detail: String =
             "\(subject) \(verb(for: moved.count)) moved from queue \"\(queue)\" to queue \"\(target)\""
-            + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences + warning
-        if options.contains(.preview) { return .previewed(detail: detail, text.totals) }
+            + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences
+        let hazards: Hazards = hazards(ofRedelivering: moved)
+        if options.contains(.preview) { return hazards.preview(detail, text.totals) }
+        try hazards.refuse(steering, at: actor.address)
         var admitted: QueueRules = rules
         admitted.capacity = .max
         let operations: [TurnOperation] = moved.flatMap { letter -> [TurnOperation] in
@@ -158,6 +160,16 @@ struct MessageCommands {
         actor.record(RunChange(operations: operations) + recordCommand(detail))
         actor.messagesArrived()
         return .recorded
+    }
+
+    /// A redelivered message starts its handler over, with new idempotency keys.
+    private func hazards(ofRedelivering letters: [QueuedMessage]) -> Hazards {
+        let names: [String] = Set(letters.flatMap { $0.failure?.unreversed ?? ["*"] }).sorted()
+        let quoted: String = PlanText.abridged(names.map { "\"\($0)\"" })
+        let work: String = names.contains("*") ? "any work that was not rolled back" : quoted
+        var hazards = Hazards(accepting: steering.repeats)
+        hazards.add("the handler will repeat \(work) under new idempotency keys", names: names)
+        return hazards
     }
 
     private func requireRunForRedelivery() throws {

@@ -66,7 +66,7 @@ struct RunEventHandler {
             if record.status == .failed { shard.counters.runsFailed += 1 }
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }
             guard actor.hasRunEnded, actor.slot.queue.senderCount > 0 else { return }
-            actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.containsMessage)
+            actor.slot.queue.failSenders(.runEnded)
         case .retryEnded:
             partition.calls.childRollbacks.runStopped(at: actor.address)
             Destruction(actor: actor).reportOwedRollbacks()

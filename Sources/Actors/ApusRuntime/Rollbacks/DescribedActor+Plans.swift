@@ -16,6 +16,47 @@ extension DescribedActor {
         return outcome + PlanText.joined(consequences)
     }
 
+    /// Throws if a deletion would discard a rollback that `options` does not accept (W300).
+    func checkDeletion(accepting options: Steering.Options, includesKept: Bool) throws(ActorError) {
+        // Unreadable data must not prevent a deletion.
+        guard let hazards = try? hazardsOfDeletion(accepting: options) else { return }
+        var choices: [Remedy] = []
+        if hazards.needs.abandon {
+            choices.append(Remedy("To settle them first, see the remedies in", "runs show", at: address))
+        } else {
+            choices.append(
+                Remedy("To roll them back first", "runs cancel", options: ["--rollback"], at: address))
+        }
+        let all: Steering.Options = options.union(hazards.needs.options)
+        var flags: [String] = ["--yes"]
+        if includesKept, (try? isRetentionExempt()) == true { flags.append("--include-kept") }
+        if all.contains(.noRollback) { flags.append("--no-rollback") }
+        if all.contains(.abandon) { flags.append("--abandon") }
+        choices.append(Remedy("To accept this", "actors delete", options: flags, at: address))
+        try hazards.refuse(choices: choices)
+    }
+
+    /// Returns nil if the deletion needs no further option.
+    fileprivate func hazardsOfDeletion(accepting options: Steering.Options) throws -> Hazards? {
+        guard let record = try runRecord() else { return nil }
+        let history: WorkflowCore =
+            try record.workflowStatus == .completed ? record.emptyHistory : history(of: record)
+        let plan: RunPlan = try storedRun(record, history).plan(.delete)
+        let text = PlanText(plan)
+        // The work of an ended run is final, and so is the completed work of a destroyed actor.
+        let hasEnded: Bool = record.isBeingDestroyed ? record.status.hasEnded : record.hasWorkflowEnded
+        var hazards = Hazards()
+        if !options.contains(.abandon) {
+            hazards.add(text.lostOwed, needing: \.abandon)
+            hazards.add(hasEnded ? nil : text.lostUnfinished, needing: \.abandon)
+            hazards.add(text.abandonedDoubts, needing: \.abandon)
+        }
+        if !options.contains(.noRollback), !hasEnded, !record.isBeingDestroyed {
+            hazards.addDiscardedRollbacks(of: plan)
+        }
+        return hazards.needs.isEmpty ? nil : hazards
+    }
+
     /// Describes the unfinished work that the actor's deletion would lose.
     fileprivate func consequencesOfDeletion() throws -> [String] {
         guard let record = try runRecord() else { return [] }
@@ -82,7 +123,10 @@ extension ExpiryBlocker.Reason {
 
 extension ReadDeletionPlan: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
-        try Output { $0.consequences = try actor.consequencesOfDeletion() }
+        try Output {
+            $0.consequences = try actor.consequencesOfDeletion()
+            $0.needs = try actor.hazardsOfDeletion(accepting: [])?.needs
+        }
     }
 }
 
@@ -90,8 +134,6 @@ extension ReadAdvice: ActorReader {
     private struct Rewind {
         let target: String
         let plan: RunPlan
-
-        func warning(for kind: any ActorKindDefinition) -> String? { PlanText(plan).repeatedWork(for: kind) }
     }
 
     private static let heldMessagesMax: Int = 100
@@ -106,21 +148,11 @@ extension ReadAdvice: ActorReader {
         let contents: QueueContents = try actor.queues()
         let kind = try actor.kind
         PlannedQueues(of: kind, at: actor.now) { contents.mailbox }.attach(to: &run)
-        let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
-        var advice: Output = try contents.reading { Self.advice(for: run, of: kind, actions) }
+        var advice: Output = try contents.reading { Self.advice(for: run) }
         let letterQueues: [String] = kind.queuesWithReplies.map(kind.deadLetters.queue(for:))
         advice.queuesWithFailedRequest = try letterQueues.filter {
             try contents.messages(in: $0, limit: 1, bytesMax: 1).contains(where: \.isFailedRequest)
         }.nonEmpty
-        if record.status == .failed, !kind.queuesWithReplies.isEmpty {
-            let commands: [RunPlan.Command] = [.recover(by: ""), .restart(RepeatOptions(rollsBack: true))]
-            let keepsFailedRequests: Bool = try contents.reading {
-                commands.contains {
-                    kind.processesFailedRequests(after: run.plan($0), from: contents.mailbox)
-                }
-            }
-            advice.keepsFailedRequests = keepsFailedRequests.nilIfFalse
-        }
         for index in advice.heldMessages.indices {
             advice.heldMessages[index].queue = kind.storedNames.queue(advice.heldMessages[index].queue)
         }
@@ -141,9 +173,7 @@ extension ReadAdvice: ActorReader {
     }
 
     /// Returns the first children of the run whose calls `recovery` repeats.
-    private static func children(
-        awaitedBy recovery: RunRecovery, in run: StoredRun, of kind: any ActorKindDefinition
-    ) -> [AwaitedChild] {
+    private static func children(awaitedBy recovery: RunRecovery, in run: StoredRun) -> [AwaitedChild] {
         var targets: Set<String> = []
         for node in recovery.reopenedPaths.compactMap(run.history.node(at:)) {
             guard case .call(let sent, _, .answered(let reply))? = run.history.recordedOperation(at: node),
@@ -160,12 +190,10 @@ extension ReadAdvice: ActorReader {
         var scope: [PathComponent] = Array(first.path.components)
         for start in starts { scope = zip(scope, start.path.components).prefix { $0 == $1 }.map(\.0) }
         let rewind: Rewind? = rewind(around: scope.isEmpty ? first.path : HistoryPath(scope), in: run)
-        let warning: String? = rewind?.warning(for: kind)
         return starts.prefix(awaitedChildrenMax).map { start in
             AwaitedChild {
                 $0.address = start.child
                 $0.rewindTarget = rewind?.target
-                $0.rewindWarning = warning
             }
         }
     }
@@ -216,9 +244,7 @@ extension ReadAdvice: ActorReader {
     }
 
     /// Adds the commands that continue or repeat the workflow.
-    private static func addRepetitions(
-        of run: StoredRun, _ kind: any ActorKindDefinition, given recovery: RunPlan, to advice: inout Output
-    ) {
+    private static func addRepetitions(of run: StoredRun, given recovery: RunPlan, to advice: inout Output) {
         advice.canContinue = recovery.recovery != nil
         let restart: RunPlan = run.plan(.restart(RepeatOptions(rollsBack: true)))
         advice.canRestart = restart.refusal == nil
@@ -234,9 +260,8 @@ extension ReadAdvice: ActorReader {
             advised = rewind(around: firstOperation(toRepeat: deadline, in: run), in: run)
         }
         advice.rewindTarget = advised?.target
-        advice.rewindWarning = advised?.warning(for: kind)
         advice.awaitedChildren = recovery.recovery.flatMap {
-            children(awaitedBy: $0, in: run, of: kind).nonEmpty
+            children(awaitedBy: $0, in: run).nonEmpty
         }
     }
 
@@ -245,21 +270,16 @@ extension ReadAdvice: ActorReader {
         plan.repeatedEffects.count + plan.repeatedLoops.count + plan.restartedChildren.count
     }
 
-    private static func advice(
-        for run: StoredRun, of kind: any ActorKindDefinition, _ actions: RepeatedActions
-    ) -> Output {
+    private static func advice(for run: StoredRun) -> Output {
         var advice = Output()
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
-        advice.changedCalls = actions.changedCalls(in: recovery, of: run.history).map(\.description).nonEmpty
-        advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
-            addRepetitions(of: run, kind, given: recovery, to: &advice)
+            addRepetitions(of: run, given: recovery, to: &advice)
         } else if run.isContinuableChild, recovery.recovery != nil, failedDeadline(of: run) == nil {
             // Only the advice for its parent continues a closed child.
             advice.canContinueIfPermitted = true
         }
-        advice.uncertainRecoverySteps = UncertainSteps(of: run).list(in: recovery)
         advice.doubt = run.doubts.first?.path.description
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in

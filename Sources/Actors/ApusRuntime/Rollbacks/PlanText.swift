@@ -9,6 +9,17 @@ struct PlanText {
     /// The number of operations or messages that one clause names.
     static let listedMax: Int = 10
 
+    static let repeatedEffectsTitle: String = "these external effects will be repeated"
+    static let repeatedLoopsTitle: String = """
+        these loops will repeat their pruned iterations, whose work is not rolled back, even if it precedes \
+        a checkpoint
+        """
+    static let restartedChildrenTitle: String = """
+        these child runs will be started again, and repeat any work before a checkpoint, which is not rolled \
+        back
+        """
+    static let unreversedTitle: String = "these operations are not rolled back"
+
     private let plan: RunPlan
 
     init(_ plan: RunPlan) { self.plan = plan }
@@ -21,15 +32,14 @@ struct PlanText {
         totals.owed = plan.owed.count + plan.abandoned.count + pruned.count
         totals.redelivered = plan.messages(.returned, .returnedAfterRollback).count
         totals.deadLetters = plan.messages(.deadLetter).count
-        totals.notRedelivered = plan.messages(.consumed).count
+        totals.notRedelivered = plan.messages(.consumed, .discarded).count
         totals.deleted = plan.messages(.deleted).count
         return totals
     }
 
     /// Returns the clauses that follow the outcome of a cancellation, a restart or a rewind.
     func consequences(for kind: any ActorKindDefinition) -> String {
-        // Only a chat's queue has a cleanup hook.
-        guard kind.queues.values.contains(where: { $0 is any CleanupHook }) else { return consequences }
+        guard kind.hasChat else { return consequences }
         // The transcript decides which operations of a chat run again, and a plan cannot read it.
         var certain: RunPlan = plan
         let effects: [HistoryPath] =
@@ -48,10 +58,15 @@ struct PlanText {
         return PlanText(certain).consequences + Self.joined(clauses)
     }
 
-    /// Returns the clauses that name work which runs again without having been reversed, or nil if none does.
-    func repeatedWork(for kind: any ActorKindDefinition) -> String? {
-        let clauses: String = PlanText(plan.repetitions).consequences(for: kind)
-        return clauses.isEmpty ? nil : clauses
+    /// The plan without the work of a chat, which continues from its transcript and repeats no call.
+    func planOutsideChat(of kind: any ActorKindDefinition) -> RunPlan {
+        guard kind.hasChat else { return plan }
+        var outside: RunPlan = plan
+        _ = Self.removeChatPaths(from: &outside.repeatedEffects)
+        _ = Self.removeChatPaths(from: &outside.repeatedLoops)
+        _ = Self.removeChatPaths(from: &outside.restartedChildren)
+        _ = Self.removeChatPaths(from: &outside.discardedRollbacks)
+        return outside
     }
 
     /// Removes and returns the paths that belong to the loop of `Workflow.chat`.
@@ -72,21 +87,14 @@ struct PlanText {
                 these pruned rollbacks of loops become owed, so a restart or a rewind without --abandon \
                 waits until you resolve them
                 """, pruned),
-            Self.clause("these external effects will be repeated", plan.repeatedEffects),
-            Self.clause(
-                """
-                these loops will repeat their pruned iterations, whose work is not rolled back, even if it \
-                precedes a checkpoint
-                """, plan.repeatedLoops),
-            Self.clause(
-                """
-                these child runs will be started again, and repeat any work before a checkpoint, which is \
-                not rolled back
-                """, plan.restartedChildren),
+            Self.clause(Self.repeatedEffectsTitle, plan.repeatedEffects),
+            Self.clause(Self.repeatedLoopsTitle, plan.repeatedLoops),
+            Self.clause(Self.restartedChildrenTitle, plan.restartedChildren),
             Self.clause("these turns keep their changes and will run again", plan.repeatedTurns),
             redeliveries(.returned, ""), redeliveries(.returnedAfterRollback, " if the rollback succeeds"),
             messages(.deadLetter, "these messages are kept as dead letters"),
-            messages(.consumed, "these messages will not return"), expired,
+            messages(.consumed, "these messages will not return"),
+            messages(.discarded, "these messages are discarded"), expired,
             Self.clause("these rollbacks become owed", plan.abandoned), owed, withdrawn, unreversed,
             abandonedDoubts,
             Self.clause(
@@ -102,15 +110,14 @@ struct PlanText {
     /// The clauses that follow the outcome of a command on queued messages.
     var queueConsequences: String {
         Self.joined([
-            Self.clause("these external effects will be repeated", plan.repeatedEffects),
+            Self.clause(Self.repeatedEffectsTitle, plan.repeatedEffects),
             messages(.deadLetter, "these messages owe rollbacks, and are not moved without --abandon"), owed,
         ])
     }
 
     var deletionClauses: [String] {
         let clauses: [String?] = [
-            Self.clause("these owed rollbacks are lost", plan.owed),
-            Self.clause("these unfinished rollbacks are lost", plan.abandoned), unreversed, abandonedDoubts,
+            lostOwed, lostUnfinished, unreversed, abandonedDoubts,
             messages(.deleted, "these messages are lost while the run handles them"),
         ]
         return clauses.compactMap { $0 }
@@ -125,7 +132,16 @@ struct PlanText {
         return Self.joined([returned, expired, withdrawn, Self.unreachable(plan.owed), doubts])
     }
 
-    private var abandonedDoubts: String? {
+    var lostOwed: String? { Self.clause("these owed rollbacks are lost", plan.owed) }
+
+    var lostUnfinished: String? { Self.clause("these unfinished rollbacks are lost", plan.abandoned) }
+
+    var usedMessages: String? {
+        guard !plan.usedMessages.isEmpty else { return nil }
+        return "the run has already used these messages: \(Self.list(plan.usedMessages))"
+    }
+
+    var abandonedDoubts: String? {
         Self.clause("these operations in doubt may have taken effect, and are no longer listed", plan.doubts)
     }
 
@@ -217,7 +233,7 @@ struct PlanText {
     private var owed: String? { Self.clause("these rollbacks stay owed", plan.owed) }
 
     private var unreversed: String? {
-        Self.clause("these operations are not rolled back", plan.unreversed.map(\.operation))
+        Self.clause(Self.unreversedTitle, plan.unreversed.map(\.operation))
     }
 
     private func redeliveries(_ fate: PlannedMessage.Fate, _ condition: String) -> String? {
@@ -263,4 +279,9 @@ struct PlanText {
         let first: String = names.prefix(listedMax).joined(separator: ", ")
         return names.count > listedMax ? "\(first) and \(names.count - listedMax) more" : first
     }
+}
+
+extension ActorKindDefinition {
+    /// Only a chat's queue has a cleanup hook.
+    fileprivate var hasChat: Bool { queues.values.contains { $0 is any CleanupHook } }
 }

@@ -35,6 +35,13 @@ final class PlannedQueues {
                 releasedAt < self.kind.expiryCutoff(ofQueue: $0, at: self.now)
             }
         }
+        run.isFailedRequest = { message, number in
+            guard self.kind.expectsReply(to: message), let letter = self.mailbox().message(number) else {
+                return false
+            }
+            // Only a dead letter of format version 11 records whether it was a request.
+            return letter.failure?.unreversed == nil || letter.isFailedRequest
+        }
         run.mayBeAnswered = { self.kind.expectsReply(to: $0) }
     }
 

@@ -22,15 +22,20 @@ struct RepeatedActions {
         error.followsChange ?? (error.leavesChangesUnknown && mayBeAsynchronous(action, of: target))
     }
 
+    /// Whether an operation is such a call.
+    func followsChange(_ operation: HistoryOperation) -> Bool {
+        guard case .call(let sent, _, .answered(let reply)) = operation,
+            case .failure(let error)? = try? ReplyRecord.decode(reply),
+            let target = ActorAddress(path: sent.target)
+        else { return false }
+        return followsChange(error, calling: sent.request?.name, of: target)
+    }
+
     /// Returns the operations for which the plan of `recover` repeats such a call, in the workflow or in
     /// their rollbacks.
     func changedCalls(in plan: RunPlan, of history: WorkflowCore) -> [HistoryPath] {
         func isChanged(_ node: WorkflowCore.Node) -> Bool {
-            guard case .call(let sent, _, .answered(let reply))? = history.recordedOperation(at: node),
-                case .failure(let error)? = try? ReplyRecord.decode(reply),
-                let target = ActorAddress(path: sent.target)
-            else { return false }
-            return followsChange(error, calling: sent.request?.name, of: target)
+            history.recordedOperation(at: node).map(followsChange) == true
         }
         let rollbacks = Rollbacks(in: history)
         let reopened: [HistoryPath] = (plan.recovery?.reopenedPaths ?? []).filter {
@@ -55,14 +60,4 @@ extension CallState {
 extension ActorKindDefinition {
     /// The names of the queues that accept requests.
     var queuesWithReplies: [String] { queues.filter { $0.value.isCompletable }.keys.sorted() }
-
-    /// Whether a plan that continues or restarts a failed run processes requests that have already failed.
-    /// The end of a run also fails the requests that stay in its queues.
-    func processesFailedRequests(after plan: RunPlan, from mailbox: MailboxCore) -> Bool {
-        if queuesWithReplies.contains(where: { mailbox.count(in: $0) > 0 }) { return true }
-        return plan.messages(.returned, .returnedAfterRollback).contains { planned in
-            guard case .deadLetter = planned.place else { return false }
-            return expectsReply(to: planned.message)
-        }
-    }
 }

@@ -4,8 +4,11 @@ package struct RepeatOptions: Hashable, Sendable {
     package let rollsBack: Bool
     /// Whether to repeat work whose rollback is owed. Without `rollsBack`, the command awaits no rollback.
     package let abandons: Bool
+    /// Whether to continue without the used messages that would otherwise return.
+    package var discardsMessages: Bool
 
-    package init(rollsBack: Bool = false, abandons: Bool = false) {
+    package init(rollsBack: Bool = false, abandons: Bool = false, discardsMessages: Bool = false) {
+        self.discardsMessages = discardsMessages
         self.rollsBack = rollsBack
         self.abandons = abandons
     }
@@ -67,6 +70,9 @@ package struct RunPlan: Sendable {
     package var owed: [RollbackReference] = []
     /// The rollbacks that are not due, and whose operations the command leaves in effect.
     package var unreversed: [RollbackReference] = []
+    /// The operations of `unreversed`, and the starts with a rollback among `cancelledChildren`, which may
+    /// have completed.
+    package var discardedRollbacks: [HistoryPath] = []
     /// The starts of the child runs whose work stays, although the command ends or discards the start.
     package var unreversedChildren: [HistoryPath] = []
     /// The starts of the child runs that end with this run, and are rolled back unless they have completed.
@@ -74,7 +80,7 @@ package struct RunPlan: Sendable {
     /// The starts that are rolled back and run again. Only the child knows whether a checkpoint keeps work.
     package var restartedChildren: [HistoryPath] = []
     /// The steps, calls and sends that run again without having been reversed. A recovery lists only the
-    /// steps whose outcome is unknown.
+    /// steps that were limited to one attempt.
     package var repeatedEffects: [HistoryPath] = []
     /// The operations in doubt that the command neither settles nor repeats.
     package var doubts: [HistoryPath] = []
@@ -87,6 +93,11 @@ package struct RunPlan: Sendable {
     /// The turns that run again, and keep their earlier changes.
     package var repeatedTurns: [HistoryPath] = []
     package var messages: [PlannedMessage] = []
+    /// The returning messages that the run has already used, unless the command discards them.
+    package var usedMessages: [TakenMessage] = []
+    /// The requests that the run takes back from a dead-letter queue, although their senders have received
+    /// an error.
+    package var failedRequests: [TakenMessage] = []
     /// The messages with which the run continues, although their dead letters have probably expired.
     package var expiredMessages: [TakenMessage] = []
     /// The changes that a rewind makes to the history.
@@ -117,13 +128,6 @@ package struct RunPlan: Sendable {
 
     package var awaitedIDs: Set<UInt64> { Set(awaited.map(\.id)) }
 
-    /// The part of this plan that lists the work which runs again without having been reversed.
-    package var repetitions: RunPlan {
-        RunPlan(
-            restartedChildren: restartedChildren, repeatedEffects: repeatedEffects,
-            repeatedLoops: repeatedLoops, repeatedTurns: repeatedTurns)
-    }
-
     package func messages(_ fates: PlannedMessage.Fate...) -> [PlannedMessage] {
         messages.filter { fates.contains($0.fate) }
     }
@@ -141,6 +145,8 @@ package struct PlannedMessage: Sendable {
         case deadLetter
         /// The message is not delivered again.
         case consumed
+        /// The request has chosen not to deliver the message again. A waiting sender receives an error.
+        case discarded
         case deleted
     }
 
@@ -187,6 +193,10 @@ package struct StoredRun {
     package var isSignal: (TakenMessage) -> Bool = { _ in false }
     /// Whether the response to the rollback of a child run shows that some of its work may remain.
     package var childKeepsWork: ([UInt8]) -> Bool = { _ in false }
+    /// Whether the dead letter with this number is a request whose sender has received an error.
+    package var isFailedRequest: (TakenMessage, _ letter: UInt64) -> Bool = { _, _ in false }
+    /// Whether a failed call's action may have made changes.
+    package var followsChange: (HistoryOperation) -> Bool = { _ in false }
     /// Whether the deployed code is known to have recorded the whole history.
     package var isCodeUnchanged: Bool = false
 
@@ -240,19 +250,10 @@ package struct StoredRun {
         return !isFailure(reply)
     }
 
-    /// Returns the steps among `paths` whose last attempt may have taken effect without a result.
-    package func stepsWithUnknownOutcome(among paths: [HistoryPath]) -> [HistoryPath] {
-        paths.filter { path in
-            guard let operation = history.node(at: path).flatMap(history.recordedOperation) else {
-                return false
-            }
-            return operation.kind == .step && operation.isOutcomeUnknown
-        }
-    }
-
     /// Decides what a command does, without changing anything.
     package func plan(_ command: RunPlan.Command) -> RunPlan {
         var plan: RunPlan = RunPlanner(run: self).plan(command)
+        plan.discardedRollbacks = plan.unreversed.map(\.operation)
         switch command {
         case .cancel, .restart, .delete: plan.separateCancelledChildren(of: self)
         default: break

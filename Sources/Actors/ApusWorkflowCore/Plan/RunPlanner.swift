@@ -142,7 +142,9 @@ struct RunPlanner {
             // The rollbacks are retried even if the workflow cannot continue.
             if plan.awaited.isEmpty { plan.refusal = refusal }
         }
-        plan.repeatedEffects = run.stepsWithUnknownOutcome(among: plan.recovery?.reopenedPaths ?? [])
+        plan.repeatedEffects = (plan.recovery?.reopenedPaths ?? []).filter {
+            history.node(at: $0).flatMap(history.recordedOperation)?.isFailedSingleAttempt == true
+        }
         plan.doubts = run.doubts.map(\.path)
         let hasOtherWork: Bool = plan.recovery != nil || !plan.awaited.isEmpty || run.record.parking != nil
         if !hasOtherWork { plan.refuse(affecting: run.doubts) }
@@ -170,6 +172,7 @@ struct RunPlanner {
         plan.owed.removeAll(where: recovery.withdrawnLists.contains)
         plan.recovery = recovery
         plan.messages = fates.atRecovery(recovery)
+        plan.failedRequests = failedRequests(among: plan.messages)
         return nil
     }
 
@@ -219,6 +222,28 @@ struct RunPlanner {
         return plan
     }
 
+    /// Lists the returning messages that the run has used, or discards them.
+    private func reviewMessages(in plan: inout RunPlan, _ options: RepeatOptions) {
+        for (index, planned) in plan.messages.enumerated() {
+            let returns: Bool = planned.fate == .returned || planned.fate == .returnedAfterRollback
+            guard returns, planned.place != .queued, !run.isSignal(planned.message) else { continue }
+            if options.discardsMessages {
+                plan.messages[index] = PlannedMessage(
+                    message: planned.message, place: planned.place, fate: .discarded)
+            } else {
+                plan.usedMessages.append(planned.message)
+            }
+        }
+        plan.failedRequests = failedRequests(among: plan.messages(.returned, .returnedAfterRollback))
+    }
+
+    private func failedRequests(among messages: [PlannedMessage]) -> [TakenMessage] {
+        messages.compactMap { planned in
+            guard case .deadLetter(let number) = planned.place else { return nil }
+            return run.isFailedRequest(planned.message, number) ? planned.message : nil
+        }
+    }
+
     private func restart(_ options: RepeatOptions, _ phase: Phase) -> RunPlan {
         // Include a consumer's earlier messages, because no replay can reach their rollbacks afterward.
         var plan = discard(rollbacks.failed + pending, options, phase)
@@ -226,6 +251,7 @@ struct RunPlanner {
             run.record.isRollingBackWholeRun && run.record.status != .stalled && !options.abandons
         if plan.followsRollback { plan.isPostponed = true }
         plan.messages = fates.atRestart(rollsBack: options.rollsBack, after: plan)
+        reviewMessages(in: &plan, options)
         let returning = Set(plan.messages(.returned, .returnedAfterRollback).map(\.message.firstNumber))
         listRepeats(of: entriesRepeatedByRestart(returning: returning), in: &plan)
         listOwed(in: &plan, options) { work in
@@ -270,6 +296,12 @@ struct RunPlanner {
         }
         var plan = discard(affected, options, phase)
         plan.messages = fates.atRewind(returning: rewind.messagesToRequeue)
+        reviewMessages(in: &plan, options)
+        // The run also continues with the messages that it has taken before the target.
+        let requeued = Set(plan.messages.map(\.message.firstNumber))
+        plan.failedRequests += failedRequests(among: fates.atRecovery(rewind.recovery)).filter {
+            !requeued.contains($0.firstNumber)
+        }
         rewind.messagesToRequeue = plan.messages(.returned).map(\.message)
         rollbacks.withdrawOwedLists(in: &rewind.recovery)
         plan.rewind = rewind

@@ -50,7 +50,8 @@ struct SettlementPlanner {
         plan.settledStep = entry.path
         // The command must not repeat another failed step that may have had its effect.
         let others: [HistoryEntry] = reopened.filter {
-            $0.path != entry.path && $0.operation.isOutcomeUnknown && !hasRollback($0)
+            let mayHaveEffect: Bool = $0.operation.isOutcomeUnknown || $0.operation.isFailedSingleAttempt
+            return $0.path != entry.path && mayHaveEffect && !hasRollback($0)
         }
         plan.doubts = others.map(\.path)
         for step in [entry] + others { plan.recovery?.putInDoubt(step, at: run.time) }

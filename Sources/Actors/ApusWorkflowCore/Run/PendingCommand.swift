@@ -20,6 +20,8 @@ package struct PendingCommand: Hashable, Sendable {
         static let resume: UInt8 = 2
         /// Precedes the tag of an action that has options.
         static let options: UInt8 = 3
+        /// Precedes `options` if the command discards messages. Requires format version 11.
+        static let discardsMessages: UInt8 = 4
     }
 
     package var action: Action
@@ -42,7 +44,8 @@ package struct PendingCommand: Hashable, Sendable {
     }
 
     func write(to writer: inout ByteWriter) {
-        if options != RepeatOptions() {
+        if options.discardsMessages { writer.byte(ActionTag.discardsMessages) }
+        if options.rollsBack || options.abandons {
             writer.byte(ActionTag.options)
             writer.bool(options.rollsBack)
             writer.bool(options.abandons)
@@ -66,10 +69,13 @@ package struct PendingCommand: Hashable, Sendable {
         let action: Action
         var options = RepeatOptions()
         var tag: UInt8 = try reader.byte()
+        let discardsMessages: Bool = tag == ActionTag.discardsMessages
+        if discardsMessages { tag = try reader.byte() }
         if tag == ActionTag.options {
             options = RepeatOptions(rollsBack: try reader.bool(), abandons: try reader.bool())
             tag = try reader.byte()
         }
+        options.discardsMessages = discardsMessages
         switch tag {
         case ActionTag.resume: action = .resume(try SavedStatus(from: &reader))
         case ActionTag.rewind: action = .rewind(to: try reader.string())
@@ -82,6 +88,14 @@ package struct PendingCommand: Hashable, Sendable {
             rollbacks.insert(try reader.varint())
         }
         return PendingCommand(action, after: rollbacks, options: options)
+    }
+}
+
+extension RunRecord {
+    /// The reason for which the workflow is paused, or nil if it is not paused.
+    package var pauseReason: String? {
+        if status == .paused { return detail }
+        return savedStatus?.status == .paused ? savedStatus?.detail : nil
     }
 }
 

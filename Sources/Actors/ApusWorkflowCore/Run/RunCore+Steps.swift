@@ -338,9 +338,11 @@ extension RunCore {
     }
 
     /// Finishes the step, and returns the entry to store.
-    package mutating func end(_ ticket: Ticket, as state: StepState, at time: Timestamp) -> HistoryEntry? {
+    package mutating func end(
+        _ ticket: Ticket, as state: StepState, notesLimit: Bool = false, at time: Timestamp
+    ) -> HistoryEntry? {
         guard let step = remove(step: ticket) else { return nil }
-        return recordOperation(step.operation(state), at: step.node, time: time)
+        return recordOperation(step.finalOperation(state, notesLimit: notesLimit), at: step.node, time: time)
     }
 
     /// Stops tracking a step and its retry wait.

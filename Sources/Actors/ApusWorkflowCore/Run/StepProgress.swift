@@ -125,6 +125,11 @@ package struct StepProgress: Hashable, Sendable {
         return .rollback(status, attempts: attempts, log: log, startedAt: startedAt)
     }
 
+    /// - Parameter notesLimit: Whether a failure may store that the step had a single attempt.
+    func finalOperation(_ state: StepState, notesLimit: Bool) -> HistoryOperation {
+        notesLimit ? operation(state).notingLimit(isSingleAttempt: isSingleAttempt) : operation(state)
+    }
+
     /// Starts the next attempt and returns its number.
     mutating func beginAttempt(at time: Timestamp) -> UInt64 {
         assert(attemptState != .running && attemptState != .leased, "a step has one attempt at a time")

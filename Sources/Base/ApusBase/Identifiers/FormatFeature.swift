@@ -18,8 +18,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case unknownOutcomes
     /// A response between actors follows its sender's earlier messages.
     case orderedResponses
-    /// A dead letter records that its sender has received an error.
-    case answeredDeadLetters
+    /// A dead letter records whether its sender has received an error, and the work that it would repeat.
+    case unreversedWork
     /// A firing stores the seed of its idempotency key.
     case firingKeySeeds
     /// A run records from which history entry on it has stored all generated values.
@@ -32,6 +32,10 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case repeatedActionKeys
     /// A step is marked as irreversible, and a run stores a cancellation that waits for such a step.
     case irreversibleSteps
+    /// A failed step records whether it was limited to one attempt.
+    case singleAttempts
+    /// A restart or a rewind that waits for rollbacks stores that it discards messages.
+    case discardedMessages
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

@@ -90,6 +90,18 @@ extension MapCommands {
         return try await proposeChange { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.notFoundError(id) }
             let held = map.partitions.count { $0.includes(id) || $0.targets.contains(id) }
+            let offline: Int = map.partitions.count { partition in
+                partition.inSync.contains(node.replica)
+                    && !partition.inSync.contains { $0 != node.replica && map.isLive($0) }
+            }
+            if node.liveness == .down, offline > 0 {
+                throw .commandRejected(
+                    """
+                    node \(id.rawValue) is down, and \(offline) of its partitions have no other live in-sync \
+                    replica, so a replacement cannot copy them; start the node again, and keep its data \
+                    directory; if that is lost, see `apus cluster promote --help`
+                    """)
+            }
             if node.liveness == .down, held > 0 || map.voters.includes(id) {
                 throw .commandRejected(
                     """

@@ -6,7 +6,8 @@ import ApusBase
 package enum ActorCommand: Hashable, Sendable {
     case pause(reason: String)
     case resume
-    case cancel(rollback: Bool)
+    /// Cancels the run. If `rollback` is nil, the request has made no choice, and discards no rollback.
+    case cancel(rollback: Bool?)
     case recover
     case retry
     case rewind(to: String, isPreview: Bool)
@@ -43,7 +44,7 @@ package enum ActorCommand: Hashable, Sendable {
         switch self {
         case .pause: ("pause", [:])
         case .resume: ("resume", [:])
-        case .cancel(let rollback): ("cancel", ["rollback": rollback.nilIfFalse])
+        case .cancel(let rollback): ("cancel", ["rollback": rollback])
         case .recover: ("recover", [:])
         case .retry: ("retry", [:])
         case .rewind(let step, _): ("rewind", ["step": step])
@@ -77,7 +78,7 @@ package enum ActorCommand: Hashable, Sendable {
 
     package var supportedOptions: Steering.Options {
         switch self {
-        case .restart, .rewind: [.preview, .rollback, .abandon]
+        case .restart, .rewind: [.preview, .rollback, .abandon, .redeliverMessages, .discardMessages]
         case .redeliver, .skipMessage: [.preview, .abandon]
         case .recover: [.preview, .acceptInputs]
         case .cancel, .failStep, .completeStep, .resolveRollback, .cancelMessage, .purge, .discardUndelivered,
@@ -87,6 +88,14 @@ package enum ActorCommand: Hashable, Sendable {
         case .pause, .resume, .retry, .pauseSchedule, .resumeSchedule, .park, .release, .keep, .unkeep,
             .readImage, .restore:
             []
+        }
+    }
+
+    /// Whether the command reads `Steering.repeats`.
+    package var acceptsRepeats: Bool {
+        switch self {
+        case .recover, .rewind, .restart, .redeliver, .skipMessage, .completeStep, .restore: true
+        default: false
         }
     }
 

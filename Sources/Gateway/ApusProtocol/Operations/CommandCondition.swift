@@ -10,8 +10,14 @@ package struct CommandCondition: Hashable, Sendable {
     package var filter: ActorFilter?
     /// Whether to skip an actor that is exempt from retention.
     package var skipsKept: Bool = false
+    /// The rollbacks that a deletion may discard: `.noRollback`, `.abandon` or both.
+    package var options: Steering.Options = []
 
-    package init(run: String? = nil, filter: ActorFilter? = nil, skipsKept: Bool = false) {
+    package init(
+        run: String? = nil, filter: ActorFilter? = nil, skipsKept: Bool = false,
+        options: Steering.Options = []
+    ) {
+        self.options = options
         self.runID = run
         self.filter = filter
         self.skipsKept = skipsKept
@@ -30,6 +36,24 @@ package struct CommandCondition: Hashable, Sendable {
     }
 
     var members: JSONMembers { ["ifRun": runID, "ifMatch": filter.map { ActorSearch($0).query }] }
+
+    /// The input of `delete`.
+    var deletionDocument: Payload {
+        let rollback: Bool? = options.contains(.noRollback) ? false : nil
+        let abandon: Bool? = options.contains(.abandon).nilIfFalse
+        return .object(members + ["includeKept": !skipsKept, "rollback": rollback, "abandon": abandon])
+    }
+
+    fileprivate init(deleting arguments: OperationArguments) throws {
+        try self.init(arguments, skipsKept: arguments.flag("includeKept") != true)
+        let rollback: Bool? = try arguments.flag("rollback")
+        guard rollback != true else {
+            throw ActorError.validation(
+                "a deletion runs no rollback; cancel the run with a rollback first", field: "rollback")
+        }
+        if rollback == false { options.insert(.noRollback) }
+        if try arguments.flag("abandon") == true { options.insert(.abandon) }
+    }
 }
 
 extension OperationDefinition {
@@ -37,5 +61,5 @@ extension OperationDefinition {
         "delete", "POST /delete", "Delete the actor unless it is kept or has changed",
         example: #"{"ifMatch":"failing=false","includeKept":false}"#, scope: .operate, activation: .wakes,
         repetition: .needsIdentity, reply: .verbatim, label: "destroy"
-    ) { .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true)) }
+    ) { .delete(try CommandCondition(deleting: $0)) }
 }

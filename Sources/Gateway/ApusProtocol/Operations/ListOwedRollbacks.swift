@@ -43,6 +43,8 @@ package struct ReadDeletionPlan: ReadOperation {
 
     package struct Output: WireDocument {
         package var consequences: [String] = []
+        /// The options without which the deletion is refused, or nil if it needs none.
+        package var needs: Acceptance?
         package init() {}
     }
 

@@ -115,7 +115,7 @@ extension ActorRequest.Operation {
         case .action(_, let input), .send(_, let input, _), .request(_, let input, _, _),
             .readStream(let input):
             input
-        case .delete(let condition): .object(condition.members + ["includeKept": !condition.skipsKept])
+        case .delete(let condition): condition.deletionDocument
         case .read(let read): Payload(encoding: read)
         case .steer(let command): command.document
         case .database(let request): request.document

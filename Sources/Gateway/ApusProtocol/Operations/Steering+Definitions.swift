@@ -109,13 +109,14 @@ extension Steering {
 
     package static let cancel: OperationDefinition = define(
         "cancel", "Cancel the run", #"{"rollback":false}"#, scope: .cancel
-    ) { .cancel(rollback: try $0.flag("rollback") ?? false) }
+    ) { .cancel(rollback: try $0.flag("rollback")) }
 
     package var definition: OperationDefinition { .named(action: action) ?? .destroy }
 
     /// The value that encodes `true` for an option that an older node must not ignore. Such a node rejects a
     /// string in `preview` or `rollback`, but can perform a command whose flag it does not know.
     private static let requiredOption: String = "required"
+    private static let discardChoice: String = "discard"
 
     var optionMembers: JSONMembers {
         var members: JSONMembers = [
@@ -124,6 +125,11 @@ extension Steering {
             "repeat": repeats.nonEmpty,
             "repeatChanges": options.contains(.repeatChanges).nilIfFalse,
         ]
+        if options.contains(.redeliverMessages) { members = members + ["messages": "redeliver"] }
+        if options.contains(.discardMessages) {
+            // A node of 0.11 would ignore `messages`, and redeliver. It rejects a text in `message`.
+            members = members + ["messages": Self.discardChoice, "message": Self.discardChoice]
+        }
         if options.contains(.rollback) { members = members + ["rollback": Self.requiredOption] }
         if case .rewind = actorCommand { return ["preview": isPreview.nilIfFalse] + members }
         return options.contains(.preview) ? members + ["preview": Self.requiredOption] : members
@@ -140,10 +146,20 @@ extension Steering {
             let isRequired: Bool = try arguments.member(name)?.string == Self.requiredOption
             if try isRequired || arguments.flag(name) == true { options.insert(option) }
         }
-        if actorCommand == .recover {
+        if actorCommand.supportedOptions.contains(.discardMessages) { try readMessageChoice(arguments) }
+        if actorCommand.acceptsRepeats {
             repeats = try arguments.value("repeat", "an array of operation names") { $0.strings } ?? []
         }
         if reason.isEmpty { givenReason = try Self.reason(arguments) }
+    }
+
+    private mutating func readMessageChoice(_ arguments: OperationArguments) throws {
+        let choices: [String: Options] = ["redeliver": .redeliverMessages, "discard": .discardMessages]
+        let choice: Options? = try arguments.value("messages", "\"redeliver\" or \"discard\"") {
+            $0.string.flatMap { choices[$0] }
+        }
+        options.formUnion(choice ?? [])
+        if choice == .discardMessages { _ = try arguments.member("message") }
     }
 
     private static func define(
@@ -161,7 +177,9 @@ extension Steering {
             // Reject invalid members even if this command does not use them. An older node that fails to
             // parse any member forwards the command as an ordinary action, without checking its scope.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
-            _ = try arguments.integer("message")
+            if try arguments.member("message")?.string != discardChoice {
+                _ = try arguments.integer("message")
+            }
             for flag in ["rollback", "preview"] where try arguments.member(flag)?.string != requiredOption {
                 _ = try arguments.flag(flag)
             }

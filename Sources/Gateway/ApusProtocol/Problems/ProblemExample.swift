@@ -39,9 +39,8 @@ package struct ProblemExample: Sendable {
         let canContinue: Bool =
             advice?.permitsChildRecovery == true && childAdvice?.canContinueIfPermitted == true
         if canContinue, let address = ActorAddress(path: child.address) {
-            let purpose: String =
-                "Fix the cause, then continue the failed child run" + Self.requestWarning(given: childAdvice)
-            childRecoveries.append(Self.recovery(purpose, at: address, advice: childAdvice))
+            childRecoveries.append(
+                Remedy("Fix the cause, then continue the failed child run", "runs recover", at: address))
         } else {
             advice?.excludeRecovery(awaiting: child)
         }
@@ -74,42 +73,15 @@ package struct ProblemExample: Sendable {
         }
     }
 
-    private func recovery(_ purpose: String) -> Remedy { Self.recovery(purpose, at: address, advice: advice) }
-
-    private static func recovery(
-        _ purpose: String, at address: ActorAddress, advice: ReadAdvice.Output?
-    ) -> Remedy {
-        var text: String = purpose
-        if let steps = advice?.uncertainRecoverySteps {
-            text += Remedy.unknownOutcomeWarning(for: steps, keepsKey: true)
-        }
-        let changedCalls: [String] = advice?.changedCalls ?? []
-        if !changedCalls.isEmpty { text += "; check first that the called action can repeat its changes" }
-        let options: [String] = changedCalls.flatMap { Remedy.option("--repeat", $0) }
-        return remedy(text, "runs recover", [:], at: address).adding(options: options)
-    }
-
-    /// The clauses for every command that continues or repeats the workflow.
-    private var runWarnings: String {
-        let child: String = advice?.mayBeReplaced == true ? Remedy.replacedChildWarning : ""
-        return child + Self.requestWarning(given: advice)
-    }
-
-    private static func requestWarning(given advice: ReadAdvice.Output?) -> String {
-        advice?.keepsFailedRequests == true ? Remedy.failedRequestWarning : ""
-    }
+    private func recovery(_ purpose: String) -> Remedy { remedy(purpose, "runs recover") }
 
     private func rewind(to target: String) -> Remedy {
         let purpose: String =
             "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
-        let repeatedWork: String = advice?.rewindWarning.map { Remedy.repeatedWorkCondition + $0 } ?? ""
-        return remedy(purpose + repeatedWork + runWarnings, "runs rewind --rollback", ["--to": target])
+        return remedy(purpose, "runs rewind --rollback", ["--to": target])
     }
 
-    private var restart: Remedy {
-        let purpose: String = "Or start over, which repeats every step and its external effects"
-        return remedy(purpose + runWarnings, "runs restart --rollback")
-    }
+    private var restart: Remedy { remedy("Or roll the run back, and start over", "runs restart --rollback") }
 
     private var skips: [Remedy] {
         if advice?.heldMessages.isEmpty == true { return [] }
@@ -145,15 +117,15 @@ package struct ProblemExample: Sendable {
         let closing: [Remedy] =
             advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
         if advice.canContinue, !childRecoveries.isEmpty {
-            return childRecoveries + [recovery("Then continue its parent" + runWarnings)] + restarts
+            return childRecoveries + [recovery("Then continue its parent")] + restarts
                 + closing
         }
         if advice.canContinue, let target = advice.rewindTarget {
-            let replay: Remedy = recovery("Or deploy code that handles the error, and continue" + runWarnings)
+            let replay: Remedy = recovery("Or deploy code that handles the error, and continue")
             return [rewind(to: target), replay] + restarts + closing
         }
         if advice.canContinue {
-            return [recovery("Fix the cause, then continue the run" + runWarnings)] + restarts + closing
+            return [recovery("Fix the cause, then continue the run")] + restarts + closing
         }
         if advice.canRetryRollback {
             let retry: Remedy = recovery("Fix the cause, then retry the failed rollbacks")
@@ -250,13 +222,12 @@ package struct ProblemExample: Sendable {
                 remedy("Or delete the first", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
             ]
         case .deadLetter(let id, let queue):
-            let warning: String = Remedy.redeliveryWarning
             return [
                 remedy("Read the dead letters", "queues show", ["--queue": queue]),
                 remedy(
-                    "Fix the cause, then redeliver them" + warning, "queues redeliver", ["--queue": queue]),
+                    "Fix the cause, then redeliver them", "queues redeliver", ["--queue": queue]),
                 remedy(
-                    "Or correct the first" + warning, "queues redeliver",
+                    "Or correct the first", "queues redeliver",
                     ["--queue": queue, "--message": "\(id)", "--body": "@corrected.json"]),
                 remedy("Or delete it", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
             ]
@@ -298,10 +269,6 @@ package struct ProblemExample: Sendable {
         _ purpose: String, _ command: String, _ options: KeyValuePairs<String, String>,
         at address: ActorAddress
     ) -> Remedy {
-        let words: [String] = command.split(separator: " ").map(String.init)
-        let values: [String] = options.flatMap { Remedy.option($0.key, $0.value) }
-        let actor: String = address.description
-        guard actor.hasPrefix("-") else { return Remedy(purpose, arguments: words + [actor] + values) }
-        return Remedy(purpose, arguments: words + values + ["--", actor])
+        Remedy(purpose, command, options: options.flatMap { Remedy.option($0.key, $0.value) }, at: address)
     }
 }

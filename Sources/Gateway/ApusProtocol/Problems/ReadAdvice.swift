@@ -11,23 +11,13 @@ package struct ReadAdvice: ReadOperation {
         package var canContinue: Bool = false
         /// Whether `recover` retries a failed rollback.
         package var canRetryRollback: Bool = false
-        /// The operations whose calls failed after a change, which `recover` repeats only with `--repeat`.
-        package var changedCalls: [String]?
-        /// The quoted paths of the steps with an unknown outcome that `recover` repeats.
-        package var uncertainRecoverySteps: String?
-        /// Whether the failed run would process requests whose senders may have received an error.
-        package var keepsFailedRequests: Bool?
         /// The dead-letter queues whose first message is a request that `redeliver` refuses.
         package var queuesWithFailedRequest: [String]?
-        /// Whether the run is a failed child whose parent may have continued with a fallback.
-        package var mayBeReplaced: Bool?
         /// Whether `restart --rollback` is accepted.
         package var canRestart: Bool = false
         /// The operation to which the run can be rewound to repeat a failed deadline, or to repeat its
         /// reversed operations if that repeats less than a restart.
         package var rewindTarget: String?
-        /// The clauses that name the unreversed work which that rewind repeats (W291).
-        package var rewindWarning: String?
         /// Whether `cancel` closes the problem of the failed run.
         package var canClose: Bool?
         /// Whether `release` is rejected because the deployed code cannot decode the state.
@@ -56,7 +46,6 @@ package struct ReadAdvice: ReadOperation {
         package mutating func excludeRecovery(awaiting child: AwaitedChild) {
             canContinue = false
             rewindTarget = child.rewindTarget
-            rewindWarning = child.rewindWarning
         }
     }
 
@@ -64,8 +53,6 @@ package struct ReadAdvice: ReadOperation {
         package var address: String = ""
         /// The operation to which the run can be rewound to start the child again.
         package var rewindTarget: String?
-        /// The clauses that name the unreversed work which that rewind repeats (W291).
-        package var rewindWarning: String?
         package init() {}
     }
 

@@ -16,11 +16,14 @@ struct ActorDeletion: Sendable {
     let filter: ActorFilter
     let includesKept: Bool
     let isPreview: Bool
+    /// The rollbacks that the deletion may discard.
+    var options: Steering.Options = []
 
     private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         guard !isPreview else { return try await predictOutcome(target) }
         let filter: ActorFilter = target.delegator == nil ? filter : ActorFilter()
-        let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
+        let condition = CommandCondition(
+            run: target.run, filter: filter, skipsKept: !includesKept, options: options)
         let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
         let outcome: SteeringOutcome = try node.decode(from: json)
         return outcome.changed
@@ -48,7 +51,10 @@ struct ActorDeletion: Sendable {
         guard isPreview else { return [] }
         do throws(OperatorFailure) {
             let (plan, _) = try await node.read(ReadDeletionPlan(), of: target.address)
-            return plan.consequences
+            var needs: Acceptance = plan.needs ?? Acceptance()
+            if options.contains(.noRollback) { needs.noRollback = false }
+            if options.contains(.abandon) { needs.abandon = false }
+            return plan.consequences + (needs.isEmpty ? [] : ["needs \(needs.flags)"])
         } catch .refused(let error) {
             return ["its unfinished work is unknown: \(error.message)"]
         }

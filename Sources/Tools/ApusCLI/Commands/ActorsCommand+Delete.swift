@@ -29,6 +29,12 @@ extension ActorsCommand {
         @Flag(help: "Also delete actors that are marked as kept.")
         var includeKept = false
 
+        @Flag(help: "Also delete unfinished runs that have rollbacks. Their work stays in effect.")
+        var noRollback: Bool = false
+
+        @Flag(help: "Also delete actors that owe rollbacks, or have operations in doubt.")
+        var abandon: Bool = false
+
         @Flag(help: "Delete the actors. Without it, the command only shows a preview.")
         var yes = false
 
@@ -87,7 +93,7 @@ extension ActorsCommand {
             var report = DeletionReport(isPreview: isPreview, isJSON: common.json)
             let deletion = ActorDeletion(
                 node: node, filter: try actors.selection.filter, includesKept: includeKept,
-                isPreview: isPreview)
+                isPreview: isPreview, options: [noRollback ? .noRollback : [], abandon ? .abandon : []])
             var targets = try await actors.targets(at: node, defaultStatuses: [])
             try await warnAboutUndeliveredMessages(at: node)
             var needsCompleteSelection: Bool = !isPreview
@@ -183,8 +189,8 @@ extension ActorsCommand {
             abstract: "End the exemption that `apus actors keep` has set.")
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var unconfirmed: UnconfirmedCommand
+        @OptionGroup var confirmation: Confirmation
 
-        func run() async throws { try await unconfirmed.send(.unkeep, to: target) }
+        func run() async throws { try await confirmation.send(.unkeep, to: target) }
     }
 }

@@ -9,8 +9,6 @@ struct BulkPreview {
         case abridgedText
         /// One object for each actor. The totals go to standard error.
         case json
-        /// Text on standard error, for a command that then prints its results on standard output.
-        case standardError
     }
 
     /// The number of actors that are listed before a question.
@@ -18,6 +16,8 @@ struct BulkPreview {
 
     private let format: Format
     private var plans: [PlanTotals] = []
+    /// The options that the command lacks for each actor.
+    private(set) var needs: [ActorAddress: Acceptance] = [:]
     private(set) var rejectedCount: Int = 0
 
     init(_ format: Format) { self.format = format }
@@ -26,10 +26,6 @@ struct BulkPreview {
         _ steering: Steering, for targets: [ActorSelection.Target], _ filter: ActorFilter,
         at node: NodeConnection
     ) async throws {
-        if format == .standardError {
-            guard !targets.isEmpty else { return }
-            print("the plan, which is carried out without confirmation; use --preview to only show it:")
-        }
         var node: NodeConnection = node
         node.waitsForUpgrade = false
         for (index, target) in targets.enumerated() {
@@ -38,20 +34,20 @@ struct BulkPreview {
             if format == .json {
                 Console.print(json: Payload.object(target.address.members + ["detail": detail]).bytes)
             } else if format != .abridgedText || index < Self.listedMax {
-                print("\(target.address)  \(Phrases.oneLine(detail))")
+                print(Phrases.plan(detail, of: target.address))
             } else if index == Self.listedMax {
                 print("and \(targets.count - index) more; pass --preview to list all")
             }
         }
         let heading =
             "\(targets.count) selected: \(plans.count) would change, \(rejectedCount) rejected the preview"
-        for line in [heading] + totalLines { print(line) }
+        for line in [heading] + totalLines + needLines { print(line) }
     }
 
     private func print(_ line: String) {
         switch format {
         case .text, .abridgedText: Console.print(line)
-        case .json, .standardError: Console.printError(line)
+        case .json: Console.printError(line)
         }
     }
 
@@ -64,6 +60,7 @@ struct BulkPreview {
         do throws(OperatorFailure) {
             let outcome: SteeringOutcome = try node.decode(from: await node.sendCommand(address, steering))
             if let plan = outcome.plan { plans.append(plan) }
+            needs[address] = outcome.plan?.needs
             return outcome.detail
         } catch .refused(let error) where error.is(.actorNotFound) {
             return "skipped: the actor no longer exists"
@@ -72,6 +69,16 @@ struct BulkPreview {
             rejectedCount += 1
             return "rejected: \(error)"
         }
+    }
+
+    /// Names the work that a confirmation accepts, including that of the actors which were not listed.
+    private var needLines: [String] {
+        guard !needs.isEmpty else { return [] }
+        let all = Acceptance(
+            repeats: Set(needs.values.flatMap(\.repeats)).sorted(),
+            messages: needs.values.contains(where: \.messages),
+            noRollback: needs.values.contains(where: \.noRollback))
+        return ["  \(needs.count) need \(Phrases.oneLine(all.flags))"]
     }
 
     private var totalLines: [String] {
@@ -85,5 +92,13 @@ struct BulkPreview {
             let total: Int = plans.reduce(0) { $0 + $1[keyPath: count] }
             return total > 0 ? "  \(title): \(total)" : nil
         }
+    }
+}
+
+extension Phrases {
+    /// Formats the description of a plan, with one item on each line.
+    static func plan(_ detail: String, of address: ActorAddress) -> String {
+        let items: [String] = oneLine(detail).split(separator: "; ").map(String.init)
+        return "\(address)  " + items.joined(separator: "\n    ")
     }
 }

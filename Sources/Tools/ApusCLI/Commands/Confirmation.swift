@@ -1,16 +1,12 @@
 import ApusProtocol
 import ArgumentParser
 
-/// The options of a destructive command, which has a preview, and asks before it changes many actors.
+/// The options of a command that has a preview, and needs a confirmation before it changes many actors.
 struct Confirmation: ParsableArguments {
     @Flag(help: "Show what the command would do, and change nothing.")
     var preview: Bool = false
 
-    @Flag(
-        help: """
-            Do not ask for confirmation. Without it, the command asks if it has a filter and is interactive, \
-            and otherwise acts at once.
-            """)
+    @Flag(help: "Confirm a filter or a rewind without a question. It accepts no repeated or lost work.")
     var yes: Bool = false
 
     func send(_ command: Steering.Command, to target: ManagementArguments) async throws {
@@ -18,7 +14,16 @@ struct Confirmation: ParsableArguments {
     }
 
     func send(request: Steering, to target: ManagementArguments) async throws {
-        let command = PlannedCommand(request, to: target, rule: .asksIfInteractive)
-        try await command.run(isPreview: preview, isConfirmed: yes)
+        try await PlannedCommand(request, to: target).run(isPreview: preview, isConfirmed: yes)
     }
+}
+
+/// The operations that a command may repeat.
+struct RepeatedOperations: ParsableArguments {
+    @Option(
+        name: .customLong("repeat"),
+        help: ArgumentHelp(
+            "Accept that this operation runs again, although it may have taken effect. '*' accepts all.",
+            valueName: "name"))
+    var names: [String] = []
 }

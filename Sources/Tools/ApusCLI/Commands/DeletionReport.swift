@@ -45,7 +45,9 @@ struct DeletionReport {
         if isJSON {
             Console.print(json: Payload.object(address.members + ["detail": detail]).bytes)
         } else if !isPreview || count <= Self.previewLinesMax {
-            Console.print("\(address)  \(Phrases.oneLine(detail))")
+            let lines: [String] = detail.split(separator: "\n").map { Phrases.oneLine(String($0)) }
+            let result: String = "\(address)  " + lines.joined(separator: "\n    ")
+            Console.print(isPreview ? Phrases.plan(detail, of: address) : result)
         }
     }
 

@@ -10,6 +10,13 @@ struct ManagementArguments: ParsableArguments {
     struct Listing {
         var targets: [ActorSelection.Target] = []
         var omissions: OmittedKinds = OmittedKinds()
+        /// The options that each actor's plan has asked for, and that the operator has confirmed.
+        var needs: [ActorAddress: Acceptance] = [:]
+        var messageChoice: Steering.Options = []
+
+        func confirmed(_ steering: Steering, for address: ActorAddress) -> Steering {
+            needs[address].map { steering.accepting($0, messages: messageChoice) } ?? steering
+        }
     }
 
     @OptionGroup var common: CommonOptions
@@ -33,7 +40,7 @@ struct ManagementArguments: ParsableArguments {
         var steering: Steering = attribution.sign(command)
         if let address = try actors.singleAddress {
             steering.condition.runID = previewed?.targets.first?.run
-            try await common.send(steering, to: address)
+            try await common.send(previewed?.confirmed(steering, for: address) ?? steering, to: address)
             return
         }
         var counts = (changed: 0, same: 0, skipped: 0, refused: 0)
@@ -42,8 +49,9 @@ struct ManagementArguments: ParsableArguments {
         try await common.perform { node in
             if previewed == nil { listing = try await list(for: steering, at: node) }
             for target in listing.targets {
+                let confirmed: Steering = listing.confirmed(steering, for: target.address)
                 try await sendCommand(
-                    target.address, steering.limited(to: filter, run: target.run), node, &counts)
+                    target.address, confirmed.limited(to: filter, run: target.run), node, &counts)
             }
         }
         let summary =
@@ -77,7 +85,11 @@ struct ManagementArguments: ParsableArguments {
             counts.refused += 1
             resultText = "rejected: \(error)"
         }
-        guard common.json else { return Console.print("\(address)  \(Phrases.oneLine(resultText))") }
+        guard common.json else {
+            let lines: [String] = resultText.split(separator: "\n").map { Phrases.oneLine(String($0)) }
+            Console.print("\(address)  " + lines.joined(separator: "\n    "))
+            return
+        }
         Console.print(json: Payload.object(address.members + ["detail": resultText]).bytes)
     }
 }
@@ -102,20 +114,29 @@ struct Attribution: ParsableArguments {
 
 extension CommonOptions {
     /// Sends a command to one actor, and prints its outcome. Fails if it finds nothing to settle or correct.
-    func send(_ steering: Steering, to address: ActorAddress) async throws {
+    @discardableResult
+    func send(_ steering: Steering, to address: ActorAddress) async throws -> SteeringOutcome? {
         var applies: Bool = true
+        var received: SteeringOutcome?
         try await perform { node in
             let document = try await node.sendCommand(address, steering)
             let outcome: SteeringOutcome = try node.decode(from: document)
             applies = outcome.changed || outcome.plan != nil
-            if json { return Console.print(json: document) }
-            Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
+            received = outcome
+            if json {
+                Console.print(json: document)
+            } else if steering.isPreview {
+                Console.print(Phrases.plan(outcome.detail, of: address))
+            } else {
+                Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
+            }
         }
         switch steering.actorCommand {
         case .failStep, .completeStep, .skipMessage, .redeliver(_, _, _, body: .some):
             if !applies { throw ExitCode(1) }
         default: break
         }
+        return received
     }
 }
 

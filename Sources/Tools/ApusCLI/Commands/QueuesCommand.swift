@@ -94,6 +94,7 @@ struct QueuesCommand: AsyncParsableCommand {
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation
+        @OptionGroup var repeated: RepeatedOperations
 
         @Option(help: "The message's queue, if the run holds messages of several queues.")
         var queue: String?
@@ -109,7 +110,8 @@ struct QueuesCommand: AsyncParsableCommand {
         func run() async throws {
             let request = Steering(
                 performing: .skipMessage(message, queue: queue), options: abandon ? .abandon : [])
-            try await confirmation.send(request: request, to: target)
+            try await confirmation.send(
+                request: request.with(options: [], repeating: repeated.names), to: target)
         }
     }
 
@@ -120,6 +122,7 @@ struct QueuesCommand: AsyncParsableCommand {
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation
+        @OptionGroup var repeated: RepeatedOperations
 
         @Option(help: "The dead-letter queue.")
         var queue: String
@@ -151,7 +154,8 @@ struct QueuesCommand: AsyncParsableCommand {
         func run() async throws {
             let command = ActorCommand.redeliver(queue: queue, message: message, to: to, body: body)
             let request = Steering(performing: command, options: abandon ? .abandon : [])
-            try await confirmation.send(request: request, to: target)
+            try await confirmation.send(
+                request: request.with(options: [], repeating: repeated.names), to: target)
         }
     }
 
@@ -199,11 +203,12 @@ struct QueuesCommand: AsyncParsableCommand {
             discussion: "Name the sender, or select all senders with --attention undelivered.")
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var unconfirmed: UnconfirmedCommand
+        @OptionGroup var confirmation: Confirmation
         @OptionGroup var repetition: RepeatFlag
 
         func run() async throws {
-            try await unconfirmed.send(.resendUndelivered, options: repetition.options, to: target)
+            try await confirmation.send(
+                request: Steering(.resendUndelivered, options: repetition.options), to: target)
         }
     }
 

@@ -15,13 +15,6 @@ extension RunsCommand {
         @OptionGroup var target: ManagementArguments
         @OptionGroup var repetition: RepeatArguments
 
-        @Flag(
-            help: """
-                Do not ask for confirmation. Without it, the command asks, or exits with status 1 if its \
-                input is not a terminal.
-                """)
-        var yes: Bool = false
-
         @Option(
             help: ArgumentHelp(
                 "The operation's name, or its path as shown by `apus runs show`.", valueName: "operation"))
@@ -32,9 +25,7 @@ extension RunsCommand {
         }
 
         func run() async throws {
-            let request = Steering(.rewind(to: to), options: repetition.options)
-            let command = PlannedCommand(request, to: target, rule: .alwaysAsks)
-            try await command.run(isPreview: repetition.preview, isConfirmed: yes)
+            try await repetition.send(.rewind(to: to), to: target)
         }
     }
 
@@ -42,20 +33,12 @@ extension RunsCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restart runs from the beginning. The old history is kept as the previous run.",
             discussion: """
-                The actor keeps its state. With --rollback, the run's work is reversed first, and its \
-                messages are delivered again. Without it, completed steps are repeated, and only the \
-                messages that an unfinished run still holds return.
+                The actor keeps its state. With --rollback, the run's work is reversed first. The command is \
+                refused if it would repeat other work, or use a message again, unless you accept that.
                 """)
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var repetition: RepeatArguments
-
-        @Flag(
-            help: """
-                Do not ask for confirmation. Without it, the command asks if it has a filter and is \
-                interactive; otherwise it acts at once, and prints a filter's plan on standard error.
-                """)
-        var yes: Bool = false
 
         @Option(
             parsing: .unconditional,
@@ -64,22 +47,35 @@ extension RunsCommand {
         var input: Payload?
 
         func run() async throws {
-            let request = Steering(.restart(input: input), options: repetition.options)
-            let command = PlannedCommand(request, to: target, rule: .asksOrPrintsPlan)
-            try await command.run(isPreview: repetition.preview, isConfirmed: yes)
+            try await repetition.send(.restart(input: input), to: target)
         }
     }
 }
 
 struct RepeatArguments: ParsableArguments {
-    @Flag(help: "Show what the command would do, and change nothing.")
-    var preview: Bool = false
+    enum MessageChoice: String, CaseIterable, ExpressibleByArgument {
+        case redeliver, discard
 
-    @Flag(help: "First roll back the work that will be repeated, and deliver its messages again.")
+        var option: Steering.Options { self == .redeliver ? .redeliverMessages : .discardMessages }
+    }
+
+    @OptionGroup var confirmation: Confirmation
+    @OptionGroup var repeated: RepeatedOperations
+
+    @Flag(help: "First roll back the work that will be repeated.")
     var rollback: Bool = false
 
     @Flag(help: "Repeat work even if its rollback is owed. Without --rollback, wait for no rollback.")
     var abandon: Bool = false
 
-    var options: Steering.Options { [rollback ? .rollback : [], abandon ? .abandon : []] }
+    @Option(help: ArgumentHelp("What to do with the messages that the run has used.", valueName: "choice"))
+    var messages: MessageChoice?
+
+    func send(_ command: Steering.Command, to target: ManagementArguments) async throws {
+        let options: Steering.Options = [
+            rollback ? .rollback : [], abandon ? .abandon : [], messages?.option ?? [],
+        ]
+        let request: Steering = Steering(command).with(options: options, repeating: repeated.names)
+        try await confirmation.send(request: request, to: target)
+    }
 }

@@ -37,7 +37,11 @@ extension RunsCommand {
             transform: JSONArgument.parse)
         var result: Payload?
 
-        func run() async throws { try await target.send(.completeStep(target.step, result: result)) }
+        @OptionGroup var repeated: RepeatedOperations
+
+        func run() async throws {
+            try await target.send(.completeStep(target.step, result: result), repeating: repeated.names)
+        }
     }
 }
 
@@ -53,8 +57,9 @@ struct StepArguments: ParsableArguments {
     @Flag(help: "Show what the command would do, and change nothing.")
     var preview: Bool = false
 
-    func send(_ settlement: ActorCommand) async throws {
-        let command = Steering(performing: settlement, options: preview ? .preview : [])
+    func send(_ settlement: ActorCommand, repeating names: [String] = []) async throws {
+        var command = Steering(performing: settlement, options: preview ? .preview : [])
+        command.repeats = names
         try await common.send(attribution.sign(command), to: actor.address)
     }
 }

@@ -56,23 +56,17 @@ struct RunsCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var unconfirmed: UnconfirmedCommand
+        @OptionGroup var confirmation: Confirmation
+        @OptionGroup var repeated: RepeatedOperations
 
         @Flag(
             help: "End a stall for a changed input or uuid() call, or retry rollbacks with recorded inputs.")
         var acceptInputs: Bool = false
 
-        @Option(
-            name: .customLong("repeat"),
-            help: ArgumentHelp(
-                "Repeat this operation, which is in doubt or whose called action failed after a change.",
-                valueName: "name"))
-        var repeats: [String] = []
-
         func run() async throws {
             var steering = Steering(.recover, options: acceptInputs ? .acceptInputs : [])
-            steering.repeats = repeats
-            try await unconfirmed.send(request: steering, to: target)
+            steering.repeats = repeated.names
+            try await confirmation.send(request: steering, to: target)
         }
     }
 
@@ -121,11 +115,14 @@ struct RunsCommand: AsyncParsableCommand {
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation
 
-        @Flag(help: "Run the steps' rollback handlers first, in reverse order.")
-        var rollback = false
+        @Flag(
+            inversion: .prefixedNo, exclusivity: .exclusive,
+            help: "Run the rollbacks first, or discard them. A run that has rollbacks needs this choice.")
+        var rollback: Bool?
 
         func run() async throws {
-            try await confirmation.send(.cancel(rollback: rollback), to: target)
+            try await confirmation.send(
+                request: Steering(performing: .cancel(rollback: rollback)), to: target)
         }
     }
 }

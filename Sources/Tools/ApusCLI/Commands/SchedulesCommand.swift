@@ -104,13 +104,13 @@ struct SchedulesCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var unconfirmed: UnconfirmedCommand
+        @OptionGroup var confirmation: Confirmation
         @OptionGroup var schedule: ScheduleName
         @OptionGroup var repetition: RepeatFlag
 
         func run() async throws {
             let command: Steering = .runSchedule(name: schedule.name)
-            try await unconfirmed.send(request: command.with(options: repetition.options), to: target)
+            try await confirmation.send(request: command.with(options: repetition.options), to: target)
         }
     }
 

@@ -110,7 +110,9 @@ struct MailboxCoreTests {
         #expect(letter.encoded() == letterBytes)
         #expect(try QueuedMessage.decode(letterBytes) == letter)
         letter.failure?.isAnswered = true
-        #expect(letter.encoded() == [7] + letterBytes.dropFirst())
+        letter.failure?.unreversed = ["a"]
+        let ending: [UInt8] = [1, 1, 1, 97]
+        #expect(letter.encoded() == [7] + Array(letterBytes.dropFirst()) + ending)
         #expect(try QueuedMessage.decode(letter.encoded()) == letter)
         let moved = QueuedMessage(number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
         #expect(moved.encoded().first == 5 && moved.encoded().suffix(2) == [0, 7])

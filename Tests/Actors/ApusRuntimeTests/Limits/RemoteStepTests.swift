@@ -332,8 +332,9 @@ struct RemoteStepTests {
                 try await node.advanceOnOneHost(seconds: 30)
             }
             #expect(try await node.describe("lab", "a").failure.contains("stopped responding"))
-            let recovery = try await node.perform("lab", "a", .steer(Steering(performing: .recover)))
-            #expect(recovery.blobOutput.text.contains("may happen twice"))
+            let preview = Steering(performing: .recover, options: .preview)
+            let recovery = try await node.perform("lab", "a", .steer(preview))
+            #expect(recovery.blobOutput.text.contains("needs --repeat") == (retries == 0))
         }
     }
 

@@ -170,7 +170,7 @@ struct InterruptedCallTests {
         #expect(node.arrivals.all == ["sender: node.stopping", "run: node.stopping"])
     }
 
-    @Test("A waiting sender learns that its message stays queued", arguments: [true, false])
+    @Test("A waiting sender learns whether its message stays queued", arguments: [true, false])
     func senderLearnsMessageIsQueued(isParked: Bool) async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> [String] in
             let quote = ActorRequest.Operation.request(
@@ -192,7 +192,7 @@ struct InterruptedCallTests {
             _ = try await node.manage("seller", "s", isParked ? .park(reason: "") : .cancel(rollback: false))
             return [await first, await send()]
         }
-        #expect(seen == Array(repeating: isParked ? "parked true" : "run_ended true", count: 2))
+        #expect(seen == Array(repeating: isParked ? "parked true" : "run_ended false", count: 2))
     }
 }
 #endif

@@ -95,6 +95,7 @@ struct RepeatedActionTests {
     private func check(_ plain: Steering, repeating: Steering, on path: String, after ending: Ending) throws {
         try fail(path, with: ending)
         node.restart()
+        node.confirmsPlans = false
         if ending != .timeout {
             let refusal = #expect(throws: ActorError.self) { try node.perform(.steer(plain), on: path) }
             #expect(refusal?.message.contains("--repeat") == true)
@@ -187,13 +188,13 @@ struct RepeatedActionTests {
         #expect(node.logLines(with: "broken").count >= 2)
     }
 
-    @Test("The advice for a run whose call failed after a change names --repeat")
-    func adviceNamesRepeat() throws {
+    @Test("The advice for a run whose call failed after a change accepts nothing")
+    func adviceAcceptsNothing() throws {
         try fail("payout/call", with: .changeAndError)
         let reply: ActorReply = try node.perform(.read(ReadAdvice()), on: "payout/call")
         guard case .document(let document) = reply else { throw Oops("\(reply)") }
         var example = ProblemExample(try #require(ActorAddress(path: "payout/call")), status: .failed)
         example.advice = try JSONDecoder().decode(ReadAdvice.Output.self, from: Data(document.bytes))
-        #expect(example.remedies(for: .failed).first?.command == "apus runs recover payout/call --repeat pay")
+        #expect(example.remedies(for: .failed).first?.command == "apus runs recover payout/call")
     }
 }

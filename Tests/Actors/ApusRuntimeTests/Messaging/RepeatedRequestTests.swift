@@ -79,8 +79,6 @@ private struct Yard: Registry {
 
 @Suite("Commands that execute a failed request again")
 struct RepeatedRequestTests {
-    private static let targetWarning: String = "takes effect even if that sender has rolled back"
-
     private let node: SteppedNode
 
     init() throws { node = try SteppedNode(Yard()) }
@@ -170,27 +168,35 @@ struct RepeatedRequestTests {
         #expect(try node.json("state", "bookings", of: desk) == "1")
     }
 
-    @Test("The recovery of a target that keeps a failed request warns", arguments: ["unread", "held"])
-    func targetWarns(key: String) throws {
+    @Test("W300: a continued target executes no request that it has failed", arguments: ["unread", "held"])
+    func targetSkipsFailedRequest(key: String) throws {
         let desk: String = "desk/\(key)"
-        try start("lease/plain/\(key)")
-        #expect(try commands(with: Self.targetWarning, for: desk) == ["recover", "restart"])
-        #expect(try send(.recover, .preview, to: desk).contains(Self.targetWarning))
-        #expect(try send(.recover, to: desk).contains(Self.targetWarning))
+        try start("lease/reversible/\(key)")
+        try node.call("repair", "null", on: desk)
+        node.confirmsPlans = false
+        if key == "held" {
+            for command in [Steering.Command.recover, .restart()] {
+                let options: Steering.Options = command == .recover ? [] : [.rollback, .redeliverMessages]
+                let error = #expect(throws: ActorError.self) { try send(command, options, to: desk) }
+                #expect(error.flatMap(Acceptance.init(neededAfter:))?.repeats == ["asks"])
+            }
+        } else {
+            try send(.recover, to: desk)
+            #expect(try node.status(of: desk) == "waiting")
+        }
+        #expect(try node.json("state", "bookings", of: desk) == "0")
+        #expect(try read(ListMessages(queue: "asks:failed", limit: 9), of: desk)?.messages.count == 1)
     }
 
     @Test("The advised sequence executes a request once", arguments: ["handled", "unread", "held"])
     func advisedSequenceIsSafe(key: String) throws {
         let lease: String = "lease/reversible/\(key)"
         let desk: String = "desk/\(key)"
-        let queue: String = key == "unread" ? "asks" : "asks:failed"
+        let queue: String = "asks:failed"
         try start(lease)
         try node.call("repair", "null", on: desk)
         let message = try #require(try read(ListMessages(queue: queue, limit: 1), of: desk)?.messages.first)
         try send(.cancelMessage(message.id, queue: queue), to: desk)
-        if try node.status(of: desk) == "failed" {
-            #expect(try commands(with: Self.targetWarning, for: desk).isEmpty)
-        }
         try continueDesk(desk)
         try send(.recover, to: lease)
         #expect(try node.status(of: lease) == "completed")

@@ -156,7 +156,8 @@ struct RandomNode {
             let path = names.indices.map {
                 $0 > 0 && names[$0 - 1].hasPrefix("loop") ? "#" + names[$0] : names[$0]
             }
-            steer(.rewind(to: path.joined(separator: "/")))
+            let rewind: Steering = Steering(.rewind(to: path.joined(separator: "/")), by: "ada")
+            sendRequest("scripted", "a", .steer(rewind.with(options: .redeliverMessages, repeating: ["*"])))
             appliedCommands[lastRequestNumber] = AppliedCommand(
                 command: command, targetPath: "/" + names.joined(separator: "/"),
                 effectsBefore: mockService.successes)

@@ -33,6 +33,8 @@ final class SteppedNode {
     var beforeRound: (SteppedNode) throws -> Void = { _ in }
     /// Called after a test has submitted a request.
     var afterSubmit: (SteppedNode, ActorRequest) -> Void = { _, _ in }
+    /// Whether `perform` repeats a refused command with the options that it lacks, as a terminal does.
+    var confirmsPlans: Bool = true
     private(set) var host: ActorHost
     private var kinds: [any ActorKindDefinition]
     private let makeHost: ([any ActorKindDefinition], MemoryStore, ManualClock) -> ActorHost
@@ -120,7 +122,13 @@ final class SteppedNode {
     func perform(_ operation: ActorRequest.Operation, on path: String) throws -> ActorReply {
         let result = try submit(operation, to: path)
         try run()
-        return try #require(result()).get()
+        let outcome: Result<ActorReply, ActorError> = try #require(result())
+        guard confirmsPlans, case .failure(let error) = outcome,
+            let confirmed = operation.confirmed(after: error)
+        else { return try outcome.get() }
+        let confirmedResult = try submit(confirmed, to: path)
+        try run()
+        return try #require(confirmedResult()).get()
     }
 
     func send(_ json: String, to queue: String, of path: String) throws {

@@ -20,11 +20,6 @@ private struct Command {
     var hasFilter: Bool { arguments.contains { $0.sectionTitle == "Filter" } }
     var durations: [CommandHelp.Argument] { arguments.filter { $0.valueName == "duration" } }
 
-    /// The end of the help of `--yes`, which describes the command without that flag.
-    var behaviorWithoutYes: String? {
-        option("yes")?.abstract?.firstMatch(of: /Without it, the command (.*)\.$/).map { String($0.1) }
-    }
-
     /// Placeholders for the required arguments, whose absence the parser would report first.
     var requiredWords: [String] {
         arguments.filter { !$0.isOptional }.flatMap { argument in
@@ -40,11 +35,13 @@ private struct Command {
         let ownDurations: [String] = durations.filter { $0.sectionTitle != "Filter" }.map {
             "`--\($0.preferredName?.name ?? "")`"
         }
-        let marks: [String] = [option("json") != nil, hasFilter, option("preview") != nil].map {
+        let marks: [String] = [
+            option("json") != nil, hasFilter, option("preview") != nil, option("yes") != nil,
+        ].map {
             $0 ? "yes" : ""
         }
         let link: String = "[`\(name)`](#apus-\(path.joined(separator: "-")))"
-        return [link] + marks + [behaviorWithoutYes ?? "", ownDurations.joined(separator: ", ")]
+        return [link] + marks + [ownDurations.joined(separator: ", ")]
     }
 }
 
@@ -54,7 +51,7 @@ struct CommandGrammarPageTests {
 
     @Test("The reference has the table of all commands")
     func referenceHasTable() throws {
-        let header = ["Command", "`--json`", "Filter", "`--preview`", "Without `--yes`", "Durations"]
+        let header = ["Command", "`--json`", "Filter", "`--preview`", "`--yes`", "Durations"]
         let table: [String] = ReferencePage.table(header, try Self.commands.get().map(\.row))
         try ReferencePage("cli").expect(section: "comparison", toBe: table)
     }
@@ -64,11 +61,10 @@ struct CommandGrammarPageTests {
         #expect(try Self.commands.get().filter { $0.option("json") == nil }.map(\.name) == [])
     }
 
-    @Test("A command with --yes has a preview, and describes its behavior without the flag")
-    func confirmationIsDescribed() throws {
+    @Test("A command with --yes has a preview")
+    func confirmationHasPreview() throws {
         for command in try Self.commands.get() where command.option("yes") != nil {
             #expect(command.option("preview") != nil, "\(command.name)")
-            #expect(command.behaviorWithoutYes != nil, "\(command.name)")
         }
     }
 

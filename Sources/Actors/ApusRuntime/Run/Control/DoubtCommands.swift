@@ -106,20 +106,23 @@ struct DoubtCommands {
                 try run.plans.storedRun().isContinuableChild ? .continuesAtFailure : .repeatsWork
             if let result = try commands.request.checkRepetition(repetition) { return result }
         }
+        let hazards: Hazards = RecoveryCommands(commands: commands).hazards(of: plan)
         if steering.isPreview {
             let outcome: String = "would be completed if the result has its type, and the run would continue"
-            return .previewed(
-                detail: "step \"\(step.entry.path)\" \(outcome)" + PlanText(plan).recoveryConsequences,
+            return hazards.preview(
+                "step \"\(step.entry.path)\" \(outcome)" + PlanText(plan).recoveryConsequences,
                 PlanText(plan).totals)
         }
+        try hazards.refuse(steering, at: host.address)
         guard let lookup = try step.lookUp() else { return repeatCommand() }
         // A replay does not enter a failed join. An invalid result for a step there leaves the step in doubt.
         if let request = lookup.request {
             _ = try host.runUserCode(.value) { try request.decodeResult(json) }
         }
         guard host.isAwake, shared.core.record.status == .failed else { throw ActorError.moved }
+        let failures: RunChange = RunReset(run: run).failLeftoverRequests()
         let operations: [TurnOperation] = try RecoveryCommands(commands: commands).apply(recovery)
-        RunExecution(run: run).recordAndReplay(RunChange(operations: operations))
+        RunExecution(run: run).recordAndReplay(failures + RunChange(operations: operations))
         return repeatCommand()
     }
 

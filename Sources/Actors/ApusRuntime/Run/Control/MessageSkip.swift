@@ -76,11 +76,16 @@ struct MessageSkip {
         let consequences: String =
             PlanText(plan).consequences(for: host.kind) + rollbackWarnings(for: plan) + release
             + steps.summary(runName: host.runName(record.lineage), lineage: record.lineage)
+        var hazards = Hazards(accepting: steering.repeats)
+        hazards.addRepetitions(
+            of: PlanText(plan).planOutsideChat(of: host.kind), abandons: steering.options.contains(.abandon))
         if steering.isPreview {
-            return commands.preview("the run would skip \(list(selected))" + consequences, of: plan) {
+            let detail: String = "the run would skip \(list(selected))" + consequences
+            return commands.preview(detail, of: plan, hazards: hazards) {
                 try commands.requireInterruptibleSteps()
             }
         }
+        try hazards.refuse(steering, at: host.address)
         let change: RunChange = try apply(
             plan, to: path, because: cause(in: stored.history.entries(under: path)))
         let detail: String = "the run skipped \(list(selected))" + consequences + newIDs(after: plan)

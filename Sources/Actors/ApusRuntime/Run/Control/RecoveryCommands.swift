@@ -26,11 +26,10 @@ struct RecoveryCommands {
     /// Ends a quarantine, retries the failed rollbacks that a replay can reach, and then retries the
     /// operation that stopped the run.
     /// - Parameters:
-    ///   - actions: Finds the calls that the command may repeat only with `--repeat`.
     ///   - resume: Records a change, ends any quarantine, and replays the run.
     ///   - repeatDoubts: Performs a plan that repeats operations in doubt.
     func recover(
-        checking actions: RepeatedActions, resume: (RunChange) -> Void,
+        resume: (RunChange) -> Void,
         repeatDoubts: (RunPlan) throws -> RunCommandResult
     ) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
@@ -54,39 +53,45 @@ struct RecoveryCommands {
             guard case .inDoubt? = plan.refusal, request.steering.isBulk else { throw refusal }
             return .skipped(reason: "an operation is in doubt, and --repeat does not name it")
         }
-        if let refusal = refusalOfChangedCalls(in: plan, actions) {
-            guard request.steering.isBulk else { throw refusal }
-            return .skipped(reason: "a call failed after a change, and --repeat does not name it")
+        let hazards: Hazards = hazards(of: plan)
+        if !isPreview {
+            try hazards.refuse(request.steering, at: host.address, alternatives: completions(of: plan))
         }
-        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan) }
+        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, hazards) }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
-        let detail: String =
-            clauses.joined(separator: "; ") + UncertainSteps(of: stored).warning(for: plan)
-            + consequences(of: plan) + requestWarning(for: plan)
+        let detail: String = clauses.joined(separator: "; ") + PlanText(plan).recoveryConsequences
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
-        if isPreview { return commands.preview(detail, of: plan, check: check) }
+        if isPreview { return commands.preview(detail, of: plan, hazards: hazards, check: check) }
         try check()
+        let failures: RunChange = plan.recovery == nil ? RunChange() : reset.failLeftoverRequests()
         var operations: [TurnOperation] = try plan.recovery.map(apply) ?? []
         operations += allowChangedCalls(of: plan.awaited)
         if !plan.awaited.isEmpty { retry(plan.awaited) }
         if acceptsInputs { shared.core.acceptRecordedInputs() }
-        resume(request.recordCommand(detail) + RunChange(operations: operations))
+        resume(request.recordCommand(detail) + failures + RunChange(operations: operations))
         return .recorded
     }
 
-    private func refusalOfChangedCalls(in plan: RunPlan, _ actions: RepeatedActions) -> ActorError? {
-        let unnamed: [HistoryPath] = actions.changedCalls(in: plan, of: shared.core.history).filter { path in
-            !request.steering.repeats.contains(where: ["*", path.description, path.name].contains)
+    /// Returns the hazards of a plan that continues the run. An ordinary step keeps its key, and has none.
+    func hazards(of plan: RunPlan) -> Hazards {
+        var hazards = Hazards(accepting: request.steering.repeats)
+        hazards.add("these steps may have taken effect in their only attempt", plan.repeatedEffects)
+        hazards.add(
+            "the actions of these calls may have made changes before they failed, and start over",
+            request.actions.changedCalls(in: plan, of: shared.core.history))
+        if plan.recovery != nil { hazards.addContinuation(of: plan, shared.core.record) }
+        return hazards
+    }
+
+    private func completions(of plan: RunPlan) -> [Remedy] {
+        plan.repeatedEffects.prefix(PlanText.listedMax).map { step in
+            let options: [String] = Remedy.option("--step", step.description) + ["--result", "@result.json"]
+            return Remedy(
+                "If \"\(step)\" has taken effect, record its result", "runs complete", options: options,
+                at: host.address)
         }
-        guard let first = unnamed.first else { return nil }
-        return .notRecoverable(
-            """
-            the action that \(PlanText.list(unnamed)) called may have made changes before it failed; check \
-            its effects, and use `recover --repeat \(Remedy.quoted(first.description))` to execute all of it \
-            again
-            """)
     }
 
     /// Returns the operations that let rollbacks resend the calls that failed after a change.
@@ -108,11 +113,11 @@ struct RecoveryCommands {
     }
 
     /// Ends the delay of the background retries, which neither interrupts nor blocks the workflow.
-    private func retryDeferredRollbacks(_ plan: RunPlan) -> RunCommandResult {
+    private func retryDeferredRollbacks(_ plan: RunPlan, _ hazards: Hazards) -> RunCommandResult {
         let detail: String =
             "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
-            + "background" + consequences(of: plan)
-        if isPreview { return .previewed(detail: detail, PlanText(plan).totals) }
+            + "background" + PlanText(plan).recoveryConsequences
+        if isPreview { return hazards.preview(detail, PlanText(plan).totals) }
         run.deferrals.retryNow()
         host.record(request.recordCommand(detail))
         return .recorded
@@ -198,18 +203,6 @@ struct RecoveryCommands {
         let lineage: RunLineage = shared.core.record.lineage
         return text + steps.summary(runName: host.runName(lineage), lineage: lineage)
             + "; their next attempts use the same keys"
-    }
-
-    private func consequences(of plan: RunPlan) -> String {
-        let continuesChild: Bool = plan.recovery != nil && shared.core.record.mayBeReplaced
-        return PlanText(plan).recoveryConsequences
-            + (continuesChild ? Remedy.replacedChildWarning : "")
-    }
-
-    private func requestWarning(for plan: RunPlan) -> String {
-        guard status == .failed, plan.recovery != nil else { return "" }
-        let processes: Bool = host.kind.processesFailedRequests(after: plan, from: host.queues.mailbox)
-        return processes ? Remedy.failedRequestWarning : ""
     }
 
     private var will: String { isPreview ? "would" : "will" }

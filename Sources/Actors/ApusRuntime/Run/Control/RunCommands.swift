@@ -37,6 +37,8 @@ struct RunCommands {
         var childEnding: ChildEnding?
         /// Whether the actor's code is loaded.
         var hasCode = true
+        /// Finds the calls that have failed after a change.
+        var actions = RepeatedActions(kinds: [:])
         /// Checks that the command can be applied. It throws if the actor is parked, or if `needsCode` is
         /// true and the actor's code cannot run.
         var claimActor: (_ needsCode: Bool) throws -> Void
@@ -87,7 +89,9 @@ struct RunCommands {
     }
 
     /// Responds to a preview, and adds any temporary reason for which `check` rejects the command.
-    func preview(_ detail: String, of plan: RunPlan?, check: () throws -> Void) -> RunCommandResult {
+    func preview(
+        _ detail: String, of plan: RunPlan?, hazards: Hazards = Hazards(), check: () throws -> Void
+    ) -> RunCommandResult {
         var obstacle: String = ""
         do {
             try check()
@@ -95,7 +99,7 @@ struct RunCommands {
             let reason: String = host.turns.publicError(error, of: request.steering.name).message
             obstacle = "; the command is rejected for now: \(reason)"
         }
-        return .previewed(detail: detail + obstacle, plan.map { PlanText($0).totals } ?? PlanTotals())
+        return hazards.preview(detail + obstacle, plan.map { PlanText($0).totals } ?? PlanTotals())
     }
 
     /// Records the command together with `operations` and `change`, and replays the run.
@@ -135,11 +139,19 @@ struct RunCommands {
     func cancel(rollback: Bool) throws -> RunCommandResult {
         if let reason = try reasonToSkip(.cancel(rollback: rollback)) { return .unchanged(detail: reason) }
         let plan: RunPlan = try reset.plan(.cancel(rollback: rollback))
-        guard plan.awaitedSteps.isEmpty else { return try deferCancellation(plan, rollback: rollback) }
+        let hazards: Hazards = hazards(ofCancellation: plan)
+        if !isPreview {
+            try hazards.refuse(
+                request.steering, at: host.address, alternatives: cancellation(withRollbackOf: plan))
+        }
+        guard plan.awaitedSteps.isEmpty else {
+            return try deferCancellation(plan, hazards, rollback: rollback)
+        }
         // Another run never repeats its command, so accept that even if the code cannot run yet.
         let claim = { try claimActor(needsCode: plan.isPostponed && !request.isFromRun) }
         if isPreview {
-            return preview("the run would be \(describeCancellation(plan))", of: plan, check: claim)
+            return preview(
+                "the run would be \(describeCancellation(plan))", of: plan, hazards: hazards, check: claim)
         }
         try claim()
         applyCancellation(plan, cause: request.steering.describe("cancelled"))
@@ -153,13 +165,17 @@ struct RunCommands {
     }
 
     /// Stores a cancellation that `DeferredInterruptions` applies when the irreversible steps are settled.
-    private func deferCancellation(_ plan: RunPlan, rollback: Bool) throws -> RunCommandResult {
+    private func deferCancellation(
+        _ plan: RunPlan, _ hazards: Hazards, rollback: Bool
+    ) throws -> RunCommandResult {
         let outcome: String = """
             cancelled when the outcome of \(PlanText.list(plan.awaitedSteps)) is known, unless it has \
             completed by then; an irreversible step that has taken effect makes the work before it final
             """
         let claim = { try claimActor(needsCode: false) }
-        if isPreview { return preview("the run would be \(outcome)", of: nil, check: claim) }
+        if isPreview {
+            return preview("the run would be \(outcome)", of: nil, hazards: hazards, check: claim)
+        }
         try claim()
         let rollsBack: Bool = rollback || shared.core.record.deferredCancellation?.rollsBack == true
         DeferredCancellation.set(
@@ -183,7 +199,8 @@ struct RunCommands {
         let outcome: String = describeCancellation(plan)
         DeferredCancellation.set(nil, in: &shared.core)
         run.interruptions.interrupt(isFinal: true)
-        let released: RunChange = run.taken.apply(plan.messages, because: ActorError.runEnded)
+        let released: RunChange = run.taken.apply(
+            plan.messages, because: ActorError.runEnded, keeping: plan.discardedRollbacks)
         if plan.isPostponed {
             run.ledger.reopen(plan.awaited)
             shared.core.cancelWithRollback(cause, at: host.now)
@@ -285,9 +302,11 @@ struct RunCommands {
 
     // MARK: Rewinding and restarting
 
-    private var repeatOptions: RepeatOptions {
+    var repeatOptions: RepeatOptions {
         let options: Steering.Options = request.steering.options
-        return RepeatOptions(rollsBack: options.contains(.rollback), abandons: options.contains(.abandon))
+        return RepeatOptions(
+            rollsBack: options.contains(.rollback), abandons: options.contains(.abandon),
+            discardsMessages: options.contains(.discardMessages))
     }
 
     /// Discards the history from `step` onward, and replays the run.
@@ -338,32 +357,63 @@ struct RunCommands {
         _ action: PendingCommand.Action, _ plan: RunPlan, outcome: String
     ) throws -> RunCommandResult {
         let isPostponed: Bool = plan.isPostponed || plan.refusal != nil
+        let pause: String? = request.parent == nil ? shared.core.record.pauseReason : nil
+        let outcome: String = outcome + (pause == nil ? "" : pauseClause(isPostponed: isPostponed))
         func claim() throws {
             try requireInterruptibleSteps()
+            if isPostponed, repeatOptions.discardsMessages, !host.formatVersion.supports(.discardedMessages) {
+                throw ActorError.upgradePending(
+                    "discarding messages after a rollback", needs: .discardedMessages)
+            }
             try claimActor(needsCode: true)
         }
-        if isPreview { return preview("the run would be \(outcome)", of: plan, check: claim) }
+        let hazards: Hazards = hazards(ofRepetition: plan)
+        if isPreview {
+            return preview("the run would be \(outcome)", of: plan, hazards: hazards, check: claim)
+        }
+        try hazards.refuse(
+            request.steering, at: host.address, alternatives: repetitions(withRollbackOf: plan, action))
         try claim()
         DeferredCancellation.set(nil, in: &shared.core)
         if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
         let command = PendingCommand(action, after: plan.awaitedIDs, options: repeatOptions)
+        var change: RunChange = reset.failLeftoverRequests()
         if isPostponed {
-            postpone(command, plan, detail: "the run will be \(outcome)")
+            change = change + run.taken.answerDiscarded(by: plan)
+            postpone(command, plan, pause: pause, detail: "the run will be \(outcome)", recording: change)
         } else {
             run.interruptions.interrupt(isFinal: true)
-            replay("the run was \(outcome)", and: try reset.apply(plan, of: command))
+            change = change + (try reset.apply(plan, of: command))
+            replay("the run was \(outcome)", and: change, unlessPausedFor: pause)
         }
         return .recorded
     }
 
-    private func postpone(_ command: PendingCommand, _ plan: RunPlan, detail: String) {
+    private func pauseClause(isPostponed: Bool) -> String {
+        "; the run stays paused" + (isPostponed ? ", and its rollbacks wait until you resume it" : "")
+    }
+
+    /// Only `resume` ends a pause.
+    private func replay(_ detail: String, and change: RunChange, unlessPausedFor reason: String?) {
+        guard let reason else {
+            replay(detail, and: change)
+            return
+        }
+        shared.core.pause(reason, at: host.now)
+        host.record(change + request.recordCommand(detail))
+        execution.close()
+        host.touch()
+    }
+
+    private func postpone(
+        _ command: PendingCommand, _ plan: RunPlan, pause: String?, detail: String,
+        recording change: RunChange
+    ) {
         let isPlainRestart: Bool = plan.rewind == nil && !command.options.rollsBack
         let isUnwinding: Bool = status == .rollingBack && shared.core.record.pendingCommand == nil
-        // Only an operator ends a pause.
-        let staysPaused: Bool = status == .paused && request.parent != nil
-        if isPlainRestart, shared.core.record.isRollingBackWholeRun, isUnwinding || staysPaused {
+        if isPlainRestart, shared.core.record.isRollingBackWholeRun, isUnwinding || status == .paused {
             shared.core.postpone(command, at: host.now)
-            host.record(request.recordCommand(detail))
+            host.record(change + request.recordCommand(detail))
             return
         }
         run.interruptions.interrupt(isFinal: true)
@@ -374,7 +424,7 @@ struct RunCommands {
         shared.core.postpone(command, at: host.now)
         shared.core.resume(at: host.now)
         host.report(.unstalled)
-        replay(detail, and: released)
+        replay(detail, and: change + released, unlessPausedFor: pause)
     }
 
     // MARK: Describing the outcome
@@ -397,21 +447,8 @@ struct RunCommands {
 
     /// Describes, for the command's response, how child runs are affected if the discarded entries run again.
     private func childRunSummary(for discarded: [HistoryEntry]) -> String {
-        if discarded.contains(where: \.operation.startsChild) {
-            return "; a child run is restarted when this run starts it again"
-        }
-        // Up to release 0.8, the entry of a start differs from that of another call only by its response.
-        let mayStartChild: Bool = discarded.contains { entry in
-            guard case .call(let sent, _, let state) = entry.operation, sent.request == nil else {
-                return false
-            }
-            return state == .waiting || entry.operation.recordedResult == ChildStart.startedResponse
-        }
-        guard mayStartChild else { return "" }
-        return """
-            ; any child run is not rolled back, and is restarted when this run starts it again, unless it \
-            predates release 0.3
-            """
+        guard discarded.contains(where: \.operation.startsChild) else { return "" }
+        return "; a child run is restarted when this run starts it again"
     }
 }
 

@@ -369,6 +369,7 @@ struct RunExecution: ExecutionControl {
             hook = run.hooks.onCancel()
         }
         let ended = shared.core.record
+        var change: RunChange = change
         // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
         // streams remain in use.
         let hasWorkflow = ended.status != .completed || shared.core.history.entryCount > 0
@@ -378,12 +379,13 @@ struct RunExecution: ExecutionControl {
             if let turn {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
             }
+            if !isDestroyed { change = change + run.leftovers.failRequests() }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
         run.deferredRetries.runEnded()
         run.compensations.removeAll()
         let cancellations = run.releaseOtherRuns()
-        host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) {
+        host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) { [change] in
             change.onCommit()
             host.report(.ended(ended))
         }

@@ -32,11 +32,19 @@ struct RunReset {
         run.ledger.adoptEarlierFailures()
         run.ledger.abandon(plan.abandoned, because: "the \(command.name) did not wait for the rollback")
         defer { if command.options.abandons { shared.core.removeEndingChildren() } }
+        let answers: RunChange = run.taken.answerDiscarded(by: plan)
         if case .restart(let input) = command.action {
-            let released: RunChange = run.taken.apply(plan.messages)
-            return released + RunChange(operations: restart(input: input))
+            let released: RunChange = run.taken.apply(plan.messages, keeping: plan.discardedRollbacks)
+            return answers + released + RunChange(operations: restart(input: input))
         }
-        return RunChange(operations: try plan.rewind.map(rewind) ?? [])
+        return answers + RunChange(operations: try plan.rewind.map(rewind) ?? [])
+    }
+
+    /// Fails the requests that an earlier release has left in the queues of an ended run.
+    func failLeftoverRequests() -> RunChange {
+        // A kind without a workflow keeps its queues open.
+        let isClosed: Bool = shared.core.record.hasWorkflowEnded && (try? host.rejectsMessages) == true
+        return isClosed ? run.leftovers.failRequests() : RunChange()
     }
 
     /// Discards the history from the target onward, and requeues the messages that it had received.

@@ -9,6 +9,10 @@ struct LeftoverMessages {
     /// The size of the largest queue that `onUnreadMessages` can take, because it is read into memory.
     static let takenBytesMax: Int = 256 << 20
 
+    /// The limits of `failRequests`, which must fit in one record.
+    private static let failedRequestsMax: Int = 20_000
+    private static let keptRequestBytesMax: Int = 4 << 20
+
     let recorder: RunRecorder
 
     private var host: any RunHost { recorder.host }
@@ -109,6 +113,39 @@ struct LeftoverMessages {
         queues.remove(numbers: Set(taken.map(\.number)))
         for message in taken { turn.operations += queues.delete(message, with: .runEnded, host) }
         return turn
+    }
+
+    /// Fails the queued requests of a run that has ended, so that no later command executes them (W300).
+    ///
+    /// They become dead letters, except that those beyond `keptRequestBytesMax` are deleted.
+    func failRequests() -> RunChange {
+        let queues: QueuePart = host.queues
+        var letters: [TakenMessage] = []
+        var numbers: [UInt64] = []
+        var operations: [TurnOperation] = []
+        var byteCount: Int = 0
+        for (queue, _) in counts where host.kind.queues[queue]?.isCompletable == true {
+            let cutoff: UInt64 = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
+            for message in queues.mailbox.messages(in: queue, since: cutoff) {
+                guard numbers.count < Self.failedRequestsMax else { break }
+                guard message.requester != nil || host.hasWaiters(of: message.number) else { continue }
+                numbers.append(message.number)
+                byteCount += message.byteCount
+                if byteCount <= Self.keptRequestBytesMax {
+                    letters.append(TakenMessage(message))
+                    operations.append(.deleteMessage(message.number))
+                } else {
+                    operations += queues.delete(message, with: .runEnded, host)
+                }
+            }
+        }
+        guard !numbers.isEmpty else { return RunChange() }
+        queues.remove(numbers: Set(numbers))
+        let (failures, notify) = queues.fail(letters, ActorError.runEnded, host)
+        return RunChange(operations: operations + failures) {
+            notify()
+            for number in numbers { host.notifyWaiters(of: number, .failure(.runEnded)) }
+        }
     }
 
     private func logRemaining() {

@@ -68,6 +68,12 @@ struct RunPlans {
         withQueues(shared.core.history).messages(releasedBy: scope, hasFailed: hasFailed)
     }
 
+    func unreversedWork(keeping kept: [HistoryPath]) -> UnreversedWork {
+        var run: StoredRun = withoutQueues(shared.core.history)
+        run.followsChange = RepeatedActions(kinds: [:]).followsChange
+        return UnreversedWork(in: run, keeping: kept)
+    }
+
     private func withoutQueues(_ history: WorkflowCore) -> StoredRun {
         StoredRun(shared.core.record, history, at: host.now.rawValue, isFailure: ReplyRecord.isFailure)
     }

@@ -173,9 +173,10 @@ struct TakenMessages {
 
     /// Gives messages the fates that a plan has chosen. A returned message has not used an attempt (W42).
     /// - Parameter error: The response to the senders of new dead letters.
+    /// - Parameter kept: The operations whose pending rollbacks the command discards.
     func apply(
         _ messages: [PlannedMessage], because error: any Error = Self.interruption,
-        cause: DeliveryFailure? = nil
+        cause: DeliveryFailure? = nil, keeping kept: [HistoryPath] = []
     ) -> RunChange {
         var operations: [TurnOperation] = []
         var letters: [TakenMessage] = []
@@ -194,12 +195,45 @@ struct TakenMessages {
             case (.deadLetter, .held), (.deadLetter, .queued):
                 operations += remove(planned)
                 letters.append(planned.message)
-            case (.deadLetter, _), (.returnedAfterRollback, _), (.consumed, _), (.deleted, _): continue
+            case (.deadLetter, _), (.returnedAfterRollback, _), (.consumed, _), (.discarded, _),
+                (.deleted, _):
+                continue
             }
         }
+        guard !letters.isEmpty else { return RunChange(operations: operations) }
         // The run may read its own dead-letter queue.
-        if !letters.isEmpty { offers.messageArrived() }
-        return RunChange(operations: operations) + discard(letters, because: error, cause: cause)
+        offers.messageArrived()
+        let unreversed: [UInt64: [String]] = unreversedWork(after: messages, keeping: kept)
+        let (failures, notify) = queues.fail(letters, error, cause: cause, unreversed: unreversed, host)
+        return RunChange(operations: operations + failures, onCommit: notify)
+    }
+
+    /// Names the work that has followed each held message, by the number of the message.
+    private func unreversedWork(
+        after messages: [PlannedMessage], keeping kept: [HistoryPath]
+    ) -> [UInt64: [String]] {
+        let work: UnreversedWork = RunPlans(host, shared).unreversedWork(keeping: kept)
+        var namesByBatch: [HistoryPath: [String]] = [:]
+        var names: [UInt64: [String]] = [:]
+        for planned in messages {
+            guard case .held(let next, _) = planned.place else { continue }
+            if namesByBatch[next] == nil { namesByBatch[next] = work.names(after: next) }
+            names[planned.message.number] = namesByBatch[next]
+        }
+        return names
+    }
+
+    /// Fails the senders that await a reply to the messages that a restart or a rewind discards.
+    func answerDiscarded(by plan: RunPlan) -> RunChange {
+        let unanswered: [TakenMessage] = plan.messages(.discarded).map(\.message).filter {
+            shared.core.history.uncompletedMessages[$0.number] != nil
+        }
+        guard !unanswered.isEmpty else { return RunChange() }
+        let error = ActorError(.messageCancelled, "an operator discarded the message")
+        let replies: [TurnOperation] = unanswered.flatMap { queues.storeReply(to: $0, .failure(error), host) }
+        return RunChange(operations: replies) {
+            for message in unanswered { host.notifyWaiters(of: message.number, .failure(error)) }
+        }
     }
 
     static let interruption: Unretryable = Unretryable(
@@ -235,13 +269,5 @@ struct TakenMessages {
         offers.messageArrived()
         return queues.reinsert(
             message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, host)
-    }
-
-    /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
-    private func discard(
-        _ messages: [TakenMessage], because error: any Error, cause: DeliveryFailure? = nil
-    ) -> RunChange {
-        let (operations, notify) = queues.fail(messages, error, cause: cause, host)
-        return RunChange(operations: operations, onCommit: notify)
     }
 }
