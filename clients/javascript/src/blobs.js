@@ -1,4 +1,4 @@
-import { typeTag } from "./json.js"
+import { decodeBase64, typeTag } from "./json.js"
 import { escapedPath } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
@@ -97,7 +97,7 @@ export class Blobs {
    * @returns {Promise<any>}
    */
   writePart(part, bytes, limits) {
-    return this.#actor.call("apus:blob-write", { ...part, bytes: encode(bytes) }, limits)
+    return this.#actor.call("apus:blob-write", { ...part, bytes }, limits)
   }
 
   /**
@@ -109,7 +109,7 @@ export class Blobs {
    * @returns {Promise<Uint8Array>} the next bytes, which are empty at the end of the blob
    */
   async readPart(owner, id, offset, limits) {
-    return decode(await owner.call("apus:blob-read", { id, offset }, limits))
+    return decodeBase64(await owner.call("apus:blob-read", { id, offset }, limits))
   }
 
   /**
@@ -162,19 +162,4 @@ function invalid(rule, value) {
   const type = typeTag(value)
   const advice = ["ArrayBuffer", "SharedArrayBuffer"].includes(type) ? "; wrap it in a Uint8Array" : ""
   return new TypeError(`${rule}, but has the type ${type}${advice}`)
-}
-
-/** @param {Uint8Array} bytes @returns {string} */
-function encode(bytes) {
-  let text = ""
-  for (let start = 0; start < bytes.length; start += 8192) {
-    text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(start, start + 8192))
-  }
-  return btoa(text)
-}
-
-/** @param {string} base64 @returns {Uint8Array} */
-function decode(base64) {
-  const text = atob(base64)
-  return new Uint8Array(text.length).map((_, index) => text.charCodeAt(index))
 }

@@ -244,13 +244,27 @@ class Writer {
   }
 }
 
+/** Node.js converts base64 many times faster with `Buffer` than with `atob` and `btoa`. @type {any} */
+const NodeBuffer = /** @type {any} */ (globalThis).Buffer
+
 /** @param {Uint8Array} bytes @returns {string} JSON */
 function base64(bytes) {
+  if (NodeBuffer) return `"${NodeBuffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64")}"`
   // The number of arguments of one call is limited.
   const partBytes = 8192
   let binary = ""
   for (let start = 0; start < bytes.length; start += partBytes) {
-    binary += String.fromCharCode(...bytes.subarray(start, start + partBytes))
+    binary += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(start, start + partBytes))
   }
   return `"${btoa(binary)}"`
+}
+
+/** @param {string} text base64 @returns {Uint8Array} */
+export function decodeBase64(text) {
+  // Copy the bytes, because a small `Buffer` shares its memory with others.
+  if (NodeBuffer) return new Uint8Array(NodeBuffer.from(text, "base64"))
+  const binary = atob(text)
+  const bytes = new Uint8Array(binary.length)
+  for (let index = 0; index < binary.length; index += 1) bytes[index] = binary.charCodeAt(index)
+  return bytes
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { Decimal, format, parse } from "../../src/json.js"
+import { Decimal, decodeBase64, format, parse } from "../../src/json.js"
 
 test("whole numbers arrive as they were sent, the large ones as bigint", () => {
   const cases = [
@@ -90,4 +90,19 @@ test("toJSON and omitted members follow the rules of JSON.stringify", () => {
 
 test("a decimal iterates over its text, which React needs to render it", () => {
   assert.deepEqual([...parse("0.33333333333333333333")], ["0.33333333333333333333"])
+})
+
+test("base64 is the same with and without Buffer, and decoded bytes share no memory", async () => {
+  const { Buffer } = globalThis
+  globalThis.Buffer = undefined
+  const browser = await import("../../src/json.js?without-buffer").finally(() => { globalThis.Buffer = Buffer })
+  for (const length of [0, 1, 2, 20_000]) {
+    const bytes = Uint8Array.from({ length }, (_, index) => index * 7)
+    assert.equal(browser.format(bytes), format(bytes))
+    for (const decode of [decodeBase64, browser.decodeBase64]) {
+      const decoded = decode(JSON.parse(format(bytes)))
+      assert.deepEqual(decoded, bytes)
+      assert.equal(decoded.buffer.byteLength, length)
+    }
+  }
 })
