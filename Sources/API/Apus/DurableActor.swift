@@ -389,6 +389,10 @@ public struct ActorOptions: Sendable {
     public var retainedIterations: Int
     /// The maximum number of operations in a run's history. Use `loop` for a run that continues indefinitely.
     public var historyMax: Int
+    /// The maximum size of the values in a run's history. Store large results in blobs.
+    ///
+    /// A node lowers this limit to a quarter of its memory.
+    public var historyBytesMax: Int
     /// The maximum size of a blob that a client uploads. With the default of 0, clients cannot upload.
     public var uploadBytesMax: Int
     /// Whether a run continues after a rollback has failed, or waits while it retries every error.
@@ -405,7 +409,8 @@ public struct ActorOptions: Sendable {
     public init(
         creation: Creation = .onFirstUse,
         idle: Duration = .seconds(30), actionTimeout: Duration = .seconds(60), retainedIterations: Int = 20,
-        historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30), uploadBytesMax: Int = 0,
+        historyMax: Int = 50_000, historyBytesMax: Int = 64 << 20, turnTimeout: Duration = .seconds(30),
+        uploadBytesMax: Int = 0,
         failedRollbacks: FailedRollbacks = .owe, updatesDatabaseInBackground: Bool = false,
         secureDelete: Bool = false
     ) {
@@ -417,6 +422,7 @@ public struct ActorOptions: Sendable {
         self.actionTimeout = actionTimeout
         self.retainedIterations = retainedIterations
         self.historyMax = historyMax
+        self.historyBytesMax = historyBytesMax
         self.uploadBytesMax = uploadBytesMax
         self.turnTimeout = turnTimeout
     }

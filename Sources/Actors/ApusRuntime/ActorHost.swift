@@ -52,6 +52,9 @@ package final class ActorHost: ActorService {
         var settings = settings
         let runsInRealTime: Bool = clock.isRealTime && settings.steppedSeed == nil
         if runsInRealTime { settings.followRealTime(of: clock) }
+        settings.loadBudget = settings.memoryBytesMax.map {
+            LoadBudget(limitBytes: $0, memory: settings.memory)
+        }
         let clock = settings.adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store

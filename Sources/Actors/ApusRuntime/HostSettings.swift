@@ -37,6 +37,8 @@ package struct HostSettings: Sendable {
     package var followsMemoryLimit: Bool = false
     /// The source of memory measurements, which tests replace.
     package var memory = ProcessMemory()
+    /// Admits the loads of actors. `ActorHost` sets it if there is a memory limit.
+    var loadBudget: LoadBudget?
     /// Attributes exits of the process to actors; nil for a host without a data directory.
     package var exits: ExitLedger?
     /// The clock whose pauses extend the timeouts of user code. `ActorHost` sets it if time is real.

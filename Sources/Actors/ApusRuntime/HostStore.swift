@@ -58,6 +58,14 @@ package protocol HostStore: AnyObject, Sendable {
     func items(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem]
+    /// Like `items(from:limit:)`, but also limits the bytes.
+    func itemBatch(
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemBatch
+    /// Measures the items from the identifier `first`, without loading them.
+    func itemTotals(
+        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemTotals
     /// Returns the body of one item. Callable from any thread.
     func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
@@ -115,17 +123,20 @@ extension HostStore {
     package func makePrefetcher() -> (any Prefetcher)? { nil }
     package func readablePosition(of partition: PartitionID) -> LogPosition { appliedPosition(of: partition) }
 
-    /// Reads the history of an actor's run.
-    /// - Parameter isPrevious: whether to read the retained history of the previous run instead.
-    func history(
-        of actor: ActorID, in partition: PartitionID, _ lineage: RunLineage, isPrevious: Bool = false
-    ) throws -> [HistoryEntry] {
-        let first = isPrevious ? lineage.previous?.firstSequence ?? 0 : lineage.firstSequence
-        let end = isPrevious ? lineage.firstSequence : .max
-        return try items(of: actor, in: partition, space: .history).compactMap { item in
-            let sequence = try TurnOperation.itemNumber(item.id)
-            return first <= sequence && sequence < end ? try HistoryEntry.decode(item.body) : nil
-        }
+    /// Limits only the count, which is adequate for in-memory stores.
+    package func itemBatch(
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemBatch {
+        let found = try items(from: first, limit: limit, of: actor, in: partition, space: space)
+        return ItemBatch(found, isFull: found.count == limit)
+    }
+
+    /// Reads the items, which is adequate for in-memory stores.
+    package func itemTotals(
+        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemTotals {
+        let found = try items(from: first, limit: .max, of: actor, in: partition, space: space)
+        return ItemTotals(count: found.count, byteCount: found.reduce(0) { $0 + $1.body.count })
     }
 
     package var formatVersion: FormatVersion { .current }

@@ -69,6 +69,16 @@ extension StoreOnDisk {
     ) throws(StoreError) -> [StoredItem] {
         try base.items(from: from, limit: limit, of: actor, in: partition, space: space)
     }
+    package func itemBatch(
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemBatch {
+        try base.itemBatch(from: first, limit: limit, of: actor, in: partition, space: space)
+    }
+    package func itemTotals(
+        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> ItemTotals {
+        try base.itemTotals(from: first, of: actor, in: partition, space: space)
+    }
     package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {

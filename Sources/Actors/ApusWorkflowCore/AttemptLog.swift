@@ -21,6 +21,11 @@ package struct AttemptLog: Hashable, Sendable {
 
     package init() {}
 
+    var isEmpty: Bool {
+        guard case .empty = storage else { return false }
+        return true
+    }
+
     package init(
         failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil,
         input: [UInt8]? = nil, tail: LogTail? = nil, unknownOutcome: Bool? = nil,

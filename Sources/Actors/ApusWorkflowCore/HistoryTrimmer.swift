@@ -7,7 +7,7 @@ package enum HistoryTrimmer {
     /// Removes the oldest iterations until the history is half full. A loop keeps its first iteration with a
     /// pending compensation and all later ones, because a replay executes them.
     /// - Returns: the sequence numbers of the entries to delete.
-    package static func trim(_ history: inout WorkflowCore, capacity: Int) -> [UInt64] {
+    package static func trim(_ history: inout WorkflowCore, capacity: Int, bytesMax: Int) -> [UInt64] {
         var finished: [(sequence: UInt64, loop: WorkflowCore.Node, number: UInt64)] = []
         for (index, item) in history.items.enumerated() {
             guard case .loop(let current, _, _)? = item.entry?.operation, current > 0 else { continue }
@@ -21,11 +21,18 @@ package enum HistoryTrimmer {
         // depth.
         func depth(_ loop: WorkflowCore.Node) -> Int { history.items[Int(loop.index)].depth }
         finished.sort { ($0.sequence, depth($0.loop)) < ($1.sequence, depth($1.loop)) }
-        let target = max(capacity / 2, capacity - removalsMax)
+        // Only a limit that is reached sets a target.
+        let countTarget: Int =
+            history.entryCount < capacity ? .max : max(capacity / 2, capacity - removalsMax)
+        let bytesTarget: Int = history.valueBytes < bytesMax ? .max : bytesMax / 2
         var removed: [UInt64] = []
+        func needsRoom() -> Bool {
+            if history.entryCount > countTarget || history.valueBytes >= bytesMax { return true }
+            return history.valueBytes > bytesTarget && removed.count < removalsMax
+        }
         // Remove the iterations that owe a rollback last.
         for keepsOwing in [true, false] {
-            for (_, loop, number) in finished where history.entryCount > target && history.isValid(loop) {
+            for (_, loop, number) in finished where needsRoom() && history.isValid(loop) {
                 removed += history.prune(loop, before: number + 1, keepsOwing: keepsOwing)
             }
         }

@@ -27,6 +27,8 @@ package struct WorkflowCore: Sendable {
         /// Whether the current execution has entered this node as a loop without `rollback:`.
         var lacksRollbackRule: Bool = false
         var form: ScopeForm = .plain
+        /// The entry's share of `WorkflowCore.valueBytes`.
+        var valueBytes: UInt32 = 0
         /// The number of unvisited children that have or contain an entry.
         var unvisitedChildCount = 0
         var depth: Int
@@ -80,6 +82,8 @@ package struct WorkflowCore: Sendable {
 
     /// The number of retained entries.
     package private(set) var entryCount = 0
+    /// The size of the values in the retained entries.
+    package private(set) var valueBytes: Int = 0
     /// The size of the results that were loaded from storage.
     package private(set) var restoredResultBytes: Int = 0
     /// The number of recorded operations that the current execution has not reached yet.
@@ -126,6 +130,7 @@ package struct WorkflowCore: Sendable {
         }
         indexWait(entry.operation, index)
         indexRollback(entry, index)
+        setValueBytes(entry.operation.valueBytes, at: Int(index))
         restoredResultBytes += entry.operation.resultBytes
         if case .version = entry.operation {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
@@ -236,6 +241,7 @@ package struct WorkflowCore: Sendable {
             entryCount += 1
         }
         items[index].entry = entry
+        setValueBytes(operation.valueBytes, at: index)
         indexWait(operation, node.index)
         indexRollback(entry, node.index)
         // Advance the replay time only for a visited node. A response can arrive before replay reaches its
@@ -244,6 +250,12 @@ package struct WorkflowCore: Sendable {
         if advances { advancePast(time, at: node.index) }
         resetCrashCount(at: node.index)
         return entry
+    }
+
+    private mutating func setValueBytes(_ count: Int, at index: Int) {
+        // An entry fits into a record, which is far smaller than 4 GiB.
+        valueBytes += count - Int(items[index].valueBytes)
+        items[index].valueBytes = UInt32(count)
     }
 
     /// Returns the call that awaits the response to an outgoing message.
@@ -415,6 +427,7 @@ package struct WorkflowCore: Sendable {
                 waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
             }
             entryCount -= 1
+            setValueBytes(0, at: Int(index))
             if !items[Int(index)].isVisited, entry.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
         close(branch: index)

@@ -47,8 +47,8 @@ struct ChatWaitTests {
         let model = ScriptedModel(.call("refund", ["value": 100]))
         let node = try await TestNode(model: model) { $0.chatOptions.timeout = .minutes(10) }
         try await node.ask("Go")
-        let description = try await HTTP.send(HTTPCall("GET", "\(node.url)/v2/actors/support/a"))
-        let input = try #require(RawJSON(bytes: description.body)?["schedules"]?.elements?.first?["input"])
+        let page = try await HTTP.send(HTTPCall("GET", "\(node.url)/v2/actors/support/a/schedules"))
+        let input = try #require(RawJSON(bytes: page.body)?["schedules"]?.elements?.first?["input"])
         _ = try JSONDecoder().decode(ReleasedRequest.self, from: Data(input.bytes))
     }
 

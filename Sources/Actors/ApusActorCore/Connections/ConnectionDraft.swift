@@ -36,6 +36,8 @@ package struct ConnectionDraft: Sendable {
     private var lastEvent: UInt64
     private var lastPresenceRevision: UInt64
     private var removedOrdinals: Set<UInt64> = []
+    /// The growth of `ConnectionTable.valueBytes` in this turn.
+    private var addedBytes: Int = 0
     private let senderID: ConnectionID?
     package private(set) var count: Int
 
@@ -136,6 +138,13 @@ package struct ConnectionDraft: Sendable {
         throws(ActorError)
     {
         try record.checkLimits()
+        let growth: Int = record.valueBytes - (old?.valueBytes ?? 0)
+        if growth > 0 {
+            try ActorError.checkSize(
+                table.valueBytes + addedBytes + growth, "the data of the actor's connections",
+                limit: ConnectionLimits.valueBytesMax)
+        }
+        addedBytes += growth
         var record = record
         record.presenceRevision = old?.presenceRevision ?? 0
         if record.presence != old?.presence {

@@ -42,4 +42,6 @@ package enum ConnectionLimits {
     package static let eventBytesMax = 512 << 10
     /// The maximum total size of the events that one actor stores for replay.
     package static let replayBytesMax = 4 << 20
+    /// The maximum total size of the states, presences and tags of one actor's connections.
+    package static let valueBytesMax: Int = 64 << 20
 }

@@ -55,6 +55,9 @@ package struct ConnectionRecord: Hashable, Sendable {
 
     package var id: ConnectionID { key.id }
 
+    /// The size of the state, the presence and the tags.
+    var valueBytes: Int { tags.reduce(state.count + (presence?.count ?? 0)) { $0 + $1.utf8.count } }
+
     /// Throws if the state, presence, user or tags exceed `ConnectionLimits`.
     func checkLimits() throws(ActorError) {
         func check(_ count: Int, _ limit: Int, _ what: String) throws(ActorError) {

@@ -55,22 +55,27 @@ package struct ConnectionTable: Sendable {
     private(set) var idsByUser: [ExactString: Set<ConnectionID>] = [:]
     private(set) var idsByTag: [ExactString: Set<ConnectionID>] = [:]
     private var eventBytes = 0
+    /// The `valueBytes` of all open connections.
+    private(set) var valueBytes: Int = 0
 
     package init() {}
 
     /// Restores the table from the actor's stored `ItemSpace.connection` items, which must be sorted by ID.
     package init(items: some Sequence<(id: [UInt8], body: [UInt8])>) throws(WireError) {
-        for (id, body) in items {
-            guard id.first == 1 else {
-                apply(.put(try ConnectionRecord.decode(body)))
-                continue
-            }
-            let event = try ConnectionEvent.decode(body)
-            guard events.last.map({ $0.number + 1 == event.number }) ?? true else {
-                throw .invalid("the replay log of an actor's connections has a gap")
-            }
-            apply(.append(event))
+        for (id, body) in items { try restore(id: id, body: body) }
+    }
+
+    /// Loads the next stored item, in the order of their IDs.
+    package mutating func restore(id: [UInt8], body: [UInt8]) throws(WireError) {
+        guard id.first == 1 else {
+            apply(.put(try ConnectionRecord.decode(body)))
+            return
         }
+        let event = try ConnectionEvent.decode(body)
+        guard events.last.map({ $0.number + 1 == event.number }) ?? true else {
+            throw .invalid("the replay log of an actor's connections has a gap")
+        }
+        apply(.append(event))
     }
 
     /// Whether any connection is open or waits for `onDisconnect`.
@@ -156,11 +161,13 @@ package struct ConnectionTable: Sendable {
         lastPresenceRevision = max(lastPresenceRevision, record.presenceRevision)
         if let old = openRecords[record.id], old.ordinal == record.ordinal {
             openRecords[record.id] = nil
+            valueBytes -= old.valueBytes
             Self.remove(old.id, from: old.user, in: &idsByUser)
             for tag in old.tags { Self.remove(old.id, from: tag, in: &idsByTag) }
         }
         guard record.disconnectReason == nil else { return endedRecords.append(record) }
-        openRecords[record.id] = record
+        let replaced: ConnectionRecord? = openRecords.updateValue(record, forKey: record.id)
+        valueBytes += record.valueBytes - (replaced?.valueBytes ?? 0)
         idsByUser[record.user.exact, default: []].insert(record.id)
         for tag in record.tags { idsByTag[tag.exact, default: []].insert(record.id) }
     }

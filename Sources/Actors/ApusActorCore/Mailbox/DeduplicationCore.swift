@@ -68,6 +68,8 @@ package struct DeduplicationCore: Sendable {
         var watermark: UInt64
         var lastUsed: UInt64
         var outcomes: [UInt64: Outcome]
+        /// The requests whose replies are only in storage, unless `outcomes` has them again.
+        var unloaded: Set<UInt64> = []
     }
 
     private var sessions: [SessionID: Session] = [:]
@@ -79,6 +81,7 @@ package struct DeduplicationCore: Sendable {
     package var firstUnloadedID: [UInt8]?
     /// Whether storage can have keys that are not in memory.
     package private(set) var hasUnloadedKeys: Bool = false
+    private var hasUnloadedReplies: Bool = false
 
     package init() {}
 
@@ -91,8 +94,12 @@ package struct DeduplicationCore: Sendable {
     /// IDs sort first.
     package var areSessionsLoaded: Bool { firstUnloadedID.map { $0.first ?? 0 > 1 } ?? true }
 
-    /// Returns whether a key's stored item must be loaded before calling `check`.
-    package func mayBeUnloaded(_ key: RequestIdentityID) -> Bool { hasUnloadedKeys && keys[key] == nil }
+    /// Returns whether a request's stored item must be loaded before calling `check`.
+    package func mayBeUnloaded(_ key: RequestIdentityID) -> Bool {
+        guard case .session(let id, let sequence) = key else { return hasUnloadedKeys && keys[key] == nil }
+        guard hasUnloadedReplies, let session = sessions[id] else { return false }
+        return session.unloaded.contains(sequence) && session.outcomes[sequence] == nil
+    }
 
     /// Returns the IDs of the stored items on which the result of `check` depends.
     package static func itemIDs(of identity: RequestIdentityID) -> [[UInt8]] {
@@ -120,8 +127,18 @@ package struct DeduplicationCore: Sendable {
         if Self.isObsolete(key, entry, at: time) { keys[key] = nil }
     }
 
-    /// Drops a key from memory if storage has its current value, and returns whether it did.
+    /// Drops an outcome from memory if storage has its current value, and returns whether it did.
     package mutating func unload(_ key: RequestIdentityID, storedAs value: [UInt8]?) -> Bool {
+        if case .session(let id, let sequence) = key {
+            var stored = DeduplicationCore()
+            guard let value, (try? stored.restore(id: key.encoded, value: value)) != nil,
+                stored.sessions[id]?.outcomes[sequence] == sessions[id]?.outcomes[sequence]
+            else { return false }
+            sessions[id]?.outcomes[sequence] = nil
+            sessions[id]?.unloaded.insert(sequence)
+            hasUnloadedReplies = true
+            return true
+        }
         guard let entry = keys[key], Self.encode(entry) == value else { return false }
         keys[key] = nil
         hasUnloadedKeys = true
@@ -163,7 +180,7 @@ package struct DeduplicationCore: Sendable {
         case .session(let id, let sequence):
             guard let session = sessions[id] else { return .new }
             if let outcome = session.outcomes[sequence] { return .known(outcome) }
-            return sequence <= session.watermark ? .expired : .new
+            return sequence <= session.watermark || session.unloaded.contains(sequence) ? .expired : .new
         case .key, .message:
             if isExpiredMessageKey(identity, at: time) { return .new }
             return keys[identity]?.outcome.map { .known($0) } ?? .new
@@ -214,6 +231,7 @@ package struct DeduplicationCore: Sendable {
                         through: RequestIdentityID.session(id, sequence: cutoff).encoded))
                 session.watermark = cutoff
                 session.outcomes = session.outcomes.filter { $0.key > cutoff }
+                if hasUnloadedReplies { session.unloaded = session.unloaded.filter { $0 > cutoff } }
                 changes.append(.put(id: Self.watermarkID(id), Self.encodeWatermark(cutoff, time)))
             }
             sessions[id] = session

@@ -92,7 +92,7 @@ package struct Schedule: Hashable, Sendable {
         return writer.bytes
     }
 
-    static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
+    package static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
         var reader = try ByteReader(versioned: bytes, "schedule", newest: Self.version)
         let name = try reader.string()
         let action = try reader.string()

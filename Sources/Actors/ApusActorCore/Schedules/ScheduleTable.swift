@@ -480,9 +480,11 @@ package struct ScheduleTable: Sendable {
     // MARK: Storage
 
     /// Loads a stored item. Items must be loaded in identifier order.
-    package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
+    /// - Parameter keepsInput: Pass false for a table that is only described, and never fires or is stored.
+    package mutating func restore(id: [UInt8], value: [UInt8], keepsInput: Bool = true) throws(WireError) {
         if id.first == 0 {
-            let schedule = try Schedule.decode(value)
+            var schedule = try Schedule.decode(value)
+            if !keepsInput { schedule.input = [] }
             store(schedule)
         } else if id.first == ScheduleStatuses.idPrefix {
             statuses.store(try ScheduleStatus.decode(value), id: id)
@@ -491,5 +493,5 @@ package struct ScheduleTable: Sendable {
         }
     }
 
-    private static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
+    package static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
 }

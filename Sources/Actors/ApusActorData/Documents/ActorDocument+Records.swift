@@ -10,7 +10,7 @@ extension ActorDocument {
     /// - Parameter parking: The reason that the actor is parked, used if its run record contains none.
     package init(_ actor: StoredActor, in storage: some ActorStorage, parking: Parking?) throws {
         self.init(actor.address, actor.createdAt, actor.state ?? [], actor.input)
-        let (record, table) = try (actor.runRecord(), ScheduleTable(storage.items(in: .schedule)))
+        let (record, table) = try (actor.runRecord(), ScheduleTable(storage, keepsInputs: false))
         let item = try storage.item(AttributeRecord.itemID, in: .attributes)
         attributes = item.flatMap { try? AttributeRecord.decode($0) }?.json
         add(record, record?.parking ?? parking, table, next: actor.nextWake(besides: table))
@@ -29,18 +29,25 @@ extension ActorDocument {
         run = record.map { RunDocument($0, parking, next: next) }
         (parent, callers) = (record?.links.parent, record?.links.callers.nonEmpty)
         let sorted = table.schedules.values.sorted { ($0.nextDueTime, $0.name) < ($1.nextDueTime, $1.name) }
-        schedules = sorted.nonEmpty?.map { schedule in
-            ScheduleDocument {
-                ($0.name, $0.action, $0.input) = (schedule.name, schedule.action, .encoded(schedule.input))
-                ($0.comes, $0.timeZone) = (schedule.rule.description, schedule.rule.timeZone)
-                ($0.missed, $0.overlap) = ("\(schedule.missedPolicy)", "\(schedule.overlap)")
-                $0.next = schedule.nextDueTime.rawValue.instant
-                $0.paused = table.statuses[schedule.name].pause?.document
-                $0.last = table.lastFiring(of: schedule.name)?.document
-                $0.last?.value = nil
-            }
-        }
+        schedules = sorted.nonEmpty?.map { ScheduleDocument($0, in: table) }
         if table.statuses.hasFailure { failedSchedules = table.endedFailures.nonEmpty?.map(\.document) }
+    }
+}
+
+extension ScheduleDocument {
+    /// Describes a schedule without its input.
+    package init(_ schedule: Schedule, in table: ScheduleTable) {
+        self.init()
+        name = schedule.name
+        action = schedule.action
+        comes = schedule.rule.description
+        timeZone = schedule.rule.timeZone
+        missed = "\(schedule.missedPolicy)"
+        overlap = "\(schedule.overlap)"
+        next = schedule.nextDueTime.rawValue.instant
+        paused = table.statuses[schedule.name].pause?.document
+        last = table.lastFiring(of: schedule.name)?.document
+        last?.value = nil
     }
 }
 

@@ -10,11 +10,10 @@ package struct ActorContents {
     /// export is not missed.
     package static let spaces: [ItemSpace] = [
         .message, .history, .owedRollback, .undelivered, .actionTurn, .event, .stream, .connection, .blob,
+        .schedule,
     ]
 
     private static let pageBytes: Int = 1 << 20
-    /// The number of items in one read. Each can have several MiB.
-    private static let itemsPerRead: Int = 16
 
     private let storage: any ActorStorage
     private let cluster: ClusterID
@@ -32,7 +31,7 @@ package struct ActorContents {
         var contents = ActorContents(
             storage: storage, cluster: cluster, actor: actor, run: try actor.runRecord())
         if cursor == nil {
-            let schedules = try ScheduleTable(storage.items(in: .schedule))
+            let schedules = try ScheduleTable(storage, keepsInputs: false)
             for firing in schedules.firings { contents.add("firing", firing.document) }
         }
         let next: Position? = try contents.addItems(from: cursor.map(Position.init) ?? .first)
@@ -49,16 +48,17 @@ package struct ActorContents {
     /// Fills the page, and returns the position of the next one.
     private mutating func addItems(from start: Position) throws -> Position? {
         for space in Self.spaces.drop(while: { $0 != start.space }) {
-            var first: [UInt8] = space == start.space ? start.id : []
-            var items: [StoredItem]
-            repeat {
-                items = try storage.items(from: first, limit: Self.itemsPerRead, in: space)
-                for item in items {
-                    guard byteCount < Self.pageBytes else { return Position(space: space, id: item.id) }
-                    try add(item, of: space)
-                    first = item.id + [0]
+            var next: Position?
+            let storage: any ActorStorage = storage
+            try storage.forEachItem(in: space, from: space == start.space ? start.id : []) { item in
+                guard byteCount < Self.pageBytes else {
+                    next = Position(space: space, id: item.id)
+                    return .stop
                 }
-            } while items.count == Self.itemsPerRead
+                try add(item, of: space)
+                return .more
+            }
+            if let next { return next }
         }
         return nil
     }
@@ -72,6 +72,7 @@ package struct ActorContents {
         case .actionTurn:
             let turn: ActionTurn = try ActionTurn.decode(item.body)
             addMembers("actionTurn", ["at": turn.committedAt.instant, "result": Self.json(turn.value)])
+        case .schedule: try addSchedule(item)
         case .event: try addEvent(item)
         case .stream: try addStreamEvent(item)
         case .connection: try addConnectionItem(item)
@@ -91,6 +92,14 @@ package struct ActorContents {
     private mutating func addMembers(_ type: String, _ members: JSONMembers) { add(type, members) }
 
     private static func json(_ bytes: [UInt8]?) -> JSONValue? { bytes?.nonEmpty.map(JSONValue.encoded) }
+
+    private mutating func addSchedule(_ item: StoredItem) throws {
+        for schedule in try ScheduleTable([item]).schedules.values {
+            addMembers(
+                "schedule",
+                ["name": schedule.name, "action": schedule.action, "input": Self.json(schedule.input)])
+        }
+    }
 
     // MARK: Messages
 
@@ -142,7 +151,7 @@ package struct ActorContents {
         if let cachedCancelledBranches { return cachedCancelledBranches }
         let firstSequence: UInt64 = run?.lineage.firstSequence ?? 0
         var branches: Set<[PathComponent]> = []
-        try storage.forEachItem(in: .history, pageCount: Self.itemsPerRead) { item in
+        try storage.forEachItem(in: .history) { item in
             let entry: HistoryEntry = try HistoryEntry.decode(item.body)
             if entry.sequence >= firstSequence { branches.formUnion(entry.cancelledScopes) }
             return .more

@@ -68,3 +68,14 @@ private struct BackedUpItems: ActorStorage {
         try file.items(of: actor, space: space, from: id, limit: limit)
     }
 }
+
+extension BackedUpItems {
+    /// The number of items in one read. Each can have several MiB.
+    private static let itemsPerPage: Int = 16
+
+    func itemBatch(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> ItemBatch {
+        let count: Int = min(limit, Self.itemsPerPage)
+        let found: [StoredItem] = try items(from: id, limit: count, in: space)
+        return ItemBatch(found, isFull: found.count == count)
+    }
+}

@@ -45,14 +45,15 @@ final class KeySweep: BackgroundTask {
         }
 
         /// Reads a slice, which never ends between sessions, and returns the number of its items.
+        /// A page that is full by its size counts like one that is full by its number of items.
         private func findEnd(of slice: inout Slice) throws -> Int {
             var count: Int = 0
             repeat {
-                let items: [StoredItem] = try actors.store.items(
+                let page: ItemBatch = try actors.store.itemBatch(
                     from: slice.endID ?? slice.firstID, limit: itemsPerStep, of: slice.actor,
                     in: actors.partition, space: .deduplication)
-                count += items.count
-                slice.endID = items.count < itemsPerStep ? nil : items.last.map { $0.id + [0] }
+                count += page.nextID == nil ? page.items.count : itemsPerStep
+                slice.endID = page.nextID
             } while slice.endID?.lexicographicallyPrecedes(DeduplicationCore.firstKeyID) == true
             return count
         }
@@ -112,11 +113,11 @@ final class KeySweep: BackgroundTask {
         // Load all sessions before sweeping, because one session's entries can span pages and must expire
         // together.
         while let from = core.firstUnloadedID, count == 0 || !core.areSessionsLoaded {
-            let items = try shard.store.items(
+            let page: ItemBatch = try shard.store.itemBatch(
                 from: from, limit: Self.itemsPerStep, of: id, in: partition.id, space: .deduplication)
-            for item in items { try core.restore(id: item.id, value: item.body) }
-            count += items.count
-            core.firstUnloadedID = items.count < Self.itemsPerStep ? nil : items.last.map { $0.id + [0] }
+            for item in page.items { try core.restore(id: item.id, value: item.withoutLargeResponse) }
+            count += page.items.count
+            core.firstUnloadedID = page.nextID
         }
         var page = Page(nextID: core.firstUnloadedID)
         core.firstUnloadedID = nil

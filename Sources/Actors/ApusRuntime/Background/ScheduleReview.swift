@@ -25,7 +25,7 @@ final class ScheduleReview: BackgroundTask {
                 actors = stored[...] + actors
             }
             while page.count < actorsPerPage, let actor = actors.popFirst() {
-                _ = try store.items(of: actor, in: partition, space: .schedule)
+                _ = try store.schedules(of: actor, in: partition)
                 page.append(actor)
             }
         }

@@ -165,8 +165,7 @@ final class ConnectionHub {
     }
 
     private func table(of actor: StoredActor) throws -> ConnectionTable {
-        let items = try shard.store.items(of: actor.id, in: partition.id, space: .connection)
-        return try ConnectionTable(items: items.map { ($0.id, $0.body) })
+        try ConnectionTable(StoredItems(store: shard.store, actor: actor.id, partition: partition.id))
     }
 
     private func storedReason(for call: ConnectionCall) throws -> DisconnectReason {

@@ -1,6 +1,19 @@
+import Apus
+
 extension HostSettings {
     /// The most freed memory that the allocator may keep for reuse, however many cores the machine has.
     var retainedBytesMax: Int { (memoryBytesMax ?? .max) / 4 }
+
+    /// The size limit of a history that is sent as one document. Building it takes several times its size.
+    var unpagedHistoryBytesMax: Int { max(16 << 20, (memoryBytesMax ?? .max) / 16) }
+
+    /// Lowers a kind's `historyBytesMax`, so that the node can load every history that it has recorded.
+    func fitting(_ options: ActorOptions) -> ActorOptions {
+        guard let memoryBytesMax else { return options }
+        var fitted: ActorOptions = options
+        fitted.historyBytesMax = min(options.historyBytesMax, memoryBytesMax / 4)
+        return fitted
+    }
 
     /// Sets `memoryBytesMax`, and lowers the limits on steps, actors and records that would not fit into it.
     /// Set `shards` first.

@@ -3,9 +3,11 @@ import CApusSupport
 import Logging
 
 /// Protects a node that is close to `HostSettings.memoryBytesMax`: its shards hibernate idle actors, reject
-/// new actors, and do not increase the number of running steps.
+/// new actors, and do not increase the number of running steps. Also makes room for `WaitingLoads`.
 enum MemoryMonitor {
     private static let interval = Duration.milliseconds(250)
+    /// The time between two readings while waiting loads make progress.
+    private static let loadInterval: Duration = .milliseconds(50)
     /// The number of intervals between two readings of the container's limit.
     private static let intervalsPerLimitRead: Int = 4
     /// The number of intervals for which growth near the limit can explain an exit.
@@ -44,7 +46,7 @@ enum MemoryMonitor {
 
     /// Starts the monitoring task, which ends if memory use cannot be read. Returns nil if there is no limit.
     static func start(_ shards: [Shard], settings: HostSettings, logger: Logger) -> Task<Void, any Error>? {
-        guard let initialLimit = settings.memoryBytesMax else { return nil }
+        guard let initialLimit = settings.memoryBytesMax, let budget = settings.loadBudget else { return nil }
         return Task {
             var wasShort = false
             var limit = initialLimit
@@ -62,14 +64,20 @@ enum MemoryMonitor {
                     logChange(isShort: isShort, residentBytes: resident, limitBytes: limit, to: logger)
                 }
                 // Evict in every interval of pressure, and tell the shards once more when it ends.
-                if isShort || wasShort {
+                let demand: LoadBudget.Demand = budget.update(residentBytes: resident, limitBytes: limit)
+                if isShort || wasShort || demand.hasRefusedLoad {
                     for shard in shards {
-                        shard.executor.post { applyMemoryPressure(shard, isShort: isShort) }
+                        shard.executor.post {
+                            shard.liveActors.capacity.setMemoryPressure(isShort: isShort)
+                            if isShort || demand.hasRefusedLoad { evictIdleActors(of: shard) }
+                            if demand.hasRefusedLoad { resumeLoads(of: shard, within: budget) }
+                        }
                     }
                     apus_allocator_trim()
                 }
                 wasShort = isShort
-                try await Task.sleep(for: interval)
+                let isLoading: Bool = demand.hasRefusedLoad && demand.hasAdmittedLoad
+                try await Task.sleep(for: isLoading ? loadInterval : interval)
             }
         }
     }
@@ -80,10 +88,15 @@ enum MemoryMonitor {
         logger.warning("\(usage), and \(effect)")
     }
 
-    /// Updates a shard's memory pressure flag, and hibernates idle actors while memory is short.
-    private static func applyMemoryPressure(_ shard: Shard, isShort: Bool) {
-        shard.liveActors.capacity.setMemoryPressure(isShort: isShort)
-        guard isShort else { return }
+    private static func resumeLoads(of shard: Shard, within budget: LoadBudget) {
+        var roomBytes: Int = budget.roomBytes
+        for partition in shard.partitions.values {
+            partition.loader.waitingLoads.resume(within: &roomBytes)
+            if !partition.loader.waitingLoads.isEmpty { budget.keepWaiting() }
+        }
+    }
+
+    private static func evictIdleActors(of shard: Shard) {
         // Use separate jobs, because hibernation runs user code, which may trap.
         for _ in 0..<min(evictionJobsMax, shard.liveActors.count) {
             shard.post {

@@ -62,6 +62,24 @@ final class StepClaim {
         self.partition = partition
     }
 
+    /// Like `postponeIfUncached`, for an actor whose load has just been refused for lack of memory.
+    func postponeIfAwaitingMemory() -> Bool {
+        guard partition.loader.waitingLoads.contains(record.actor) else { return false }
+        partition.loader.waitingLoads.afterWait(of: record.actor, suspendDelivery())
+        return true
+    }
+
+    /// Returns the closure that resumes the delivery.
+    private func suspendDelivery() -> () -> Void {
+        awaitsPrefetch = true
+        let start = partition.shard.reading.monotonic
+        return { [self] in
+            awaitsPrefetch = false
+            offerTimeout.extend(byMicros: partition.shard.reading.monotonic - start)
+            partition.claims.deliverSoon(self)
+        }
+    }
+
     /// Postpones a delivery if waking the actor needs the disk. The wait does not count toward the offer's
     /// timeout (D232).
     /// - Returns: false if the caller must deliver the claim now.
@@ -69,13 +87,7 @@ final class StepClaim {
         if awaitsPrefetch { return true }
         guard partition.actors[record.actor] == nil else { return false }
         guard partition.loader.mustWait(for: .wake(record.actor)) else { return false }
-        awaitsPrefetch = true
-        let start = partition.shard.reading.monotonic
-        partition.loader.wait(for: .wake(record.actor)) { [self] in
-            awaitsPrefetch = false
-            offerTimeout.extend(byMicros: partition.shard.reading.monotonic - start)
-            partition.claims.deliverSoon(self)
-        }
+        partition.loader.wait(for: .wake(record.actor), then: suspendDelivery())
         return true
     }
 }

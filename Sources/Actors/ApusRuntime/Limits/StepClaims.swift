@@ -379,6 +379,7 @@ final class StepClaims {
         wakeActor(of: claim)
         // Waking runs user code, which may have used or removed the claim.
         guard isDeliverable(claim) else { return }
+        if claim.postponeIfAwaitingMemory() { return }
         guard let actor = partition.actors[claim.record.actor] else {
             removeOrphan(claim)
             return

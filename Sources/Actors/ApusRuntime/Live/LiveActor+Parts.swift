@@ -77,7 +77,7 @@ extension LiveActor: TurnHost {
             guard run.record.workflowStatus == .completed else { return hasRunEnded }
             if let hasRunHistory { return hasRunHistory }
             do {
-                hasRunHistory = try run.history.entryCount > 0 || !storage.items(in: .history).isEmpty
+                hasRunHistory = try run.history.entryCount > 0 || storage.hasItems(in: .history)
             } catch {
                 logger.error("cannot read the history of \(address): \(error)")
                 throw .hostFailure(error)
@@ -244,5 +244,13 @@ struct StoredItems: ActorStorage {
 
     func items(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> [StoredItem] {
         try store.items(from: id, limit: limit, of: actor, in: partition, space: space)
+    }
+
+    func itemBatch(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> ItemBatch {
+        try store.itemBatch(from: id, limit: limit, of: actor, in: partition, space: space)
+    }
+
+    func totals(from id: [UInt8] = [], in space: ItemSpace) throws -> ItemTotals {
+        try store.itemTotals(from: id, of: actor, in: partition, space: space)
     }
 }

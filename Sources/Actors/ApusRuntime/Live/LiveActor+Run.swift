@@ -35,7 +35,17 @@ extension LiveActor: RunHost {
         Self.runName(shard.store.identity, address, id, lineage)
     }
     func storedHistory() throws -> [HistoryEntry] {
-        try shard.store.history(of: id, in: partition.id, run.record.lineage)
+        let items = StoredItems(store: shard.store, actor: id, partition: partition.id)
+        let lineage: RunLineage = run.record.lineage
+        if parts.exceedsMemory { return try StoredHistory(in: items, lineage).entries }
+        let read = { try StoredHistory(in: items, lineage, valueBytesMax: .max).entries }
+        // The activation has not counted the history of an ended run.
+        guard run.status.hasEnded, let budget = shard.settings.loadBudget else { return try read() }
+        let size: LoadSize = try LoadSize(historyIn: items, lineage)
+        guard budget.canEverAdmit(size) else { throw ActorError.exceedsMemory }
+        guard budget.beginLoad(of: size) else { throw ActorError.overloaded }
+        defer { budget.endLoad(of: size) }
+        return try read()
     }
     func random() -> Double { Double.random(in: 0..<1, using: &shard.generator) }
     func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {

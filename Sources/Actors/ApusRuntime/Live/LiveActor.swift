@@ -55,7 +55,7 @@ final class LiveActor: @unchecked Sendable {
     ) {
         self.address = address
         self.kind = kind
-        options = kind.options
+        options = shard.settings.fitting(kind.options)
         self.shard = shard
         self.partition = partition
         slot = ActorSlot(address, .active(.enabled))
@@ -80,7 +80,7 @@ final class LiveActor: @unchecked Sendable {
     ) throws(WireError) {
         address = stored.address
         self.kind = kind
-        options = kind.options
+        options = shard.settings.fitting(kind.options)
         self.shard = shard
         self.partition = partition
         id = stored.id

@@ -20,6 +20,7 @@ struct Tombstone {
 
     /// The maximum total size of the responses that a new actor inherits.
     static let inheritedBytesMax = 1 << 20
+    private static let loadedBytesMax: Int = 8 << 20
 
     /// When the tombstone can be deleted, in partition time.
     static func expiry(destroyedAt: UInt64) -> UInt64 {
@@ -27,9 +28,18 @@ struct Tombstone {
         return overflow ? .max : sum
     }
 
-    /// Reads all entries. Only inheritance and expiry need them.
+    /// Reads all entries. Only inheritance and expiry need them, so large responses beyond `loadedBytesMax`
+    /// become the outcome `destroyed`, like those that exceed `inheritedBytesMax`.
     func allEntries() throws -> DeduplicationCore {
-        try Self.decode(storage.items(in: .deduplication).map { ($0.id, $0.body) })
+        var items: [PagedItems.Item] = []
+        var byteCount: Int = 0
+        try storage.forEachItem(in: .deduplication) { item in
+            byteCount += item.body.count
+            items.append(
+                (item.id, byteCount > Self.loadedBytesMax ? try item.withoutLargeResponse : item.body))
+            return .more
+        }
+        return try Self.decode(items)
     }
 
     /// Reads only the entries of the given requests.
@@ -171,5 +181,15 @@ extension TurnOperation {
 extension ActorError {
     static func destroyed(_ address: ActorAddress) -> ActorError {
         ActorError(.actorDestroyed, "actor \(address) was destroyed")
+    }
+}
+
+extension StoredItem {
+    /// The body of a deduplication entry, with the outcome `destroyed` in place of a large response.
+    var withoutLargeResponse: [UInt8] {
+        get throws {
+            guard body.count > DeduplicationPart.smallReplyBytesMax else { return body }
+            return try DeduplicationCore.erasingResponse(id: id, value: body) ?? body
+        }
     }
 }

@@ -44,10 +44,13 @@ final class ActorLoader {
     private var isWakeNext: Bool = false
     /// The actors that wait because their timers have fired.
     private var dueActors: Set<ActorID> = []
+    /// The loads that wait for memory instead of the disk.
+    let waitingLoads: WaitingLoads
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
         partitionID = partition.id
+        waitingLoads = WaitingLoads(partition)
         prefetcher = partition.shard.store.makePrefetcher()
         simulatesColdCache = partition.shard.settings.simulatesColdCache && prefetcher != nil
     }
@@ -133,6 +136,7 @@ final class ActorLoader {
             phase = .prefetching(Waiter(footprint: waiter.footprint) {})
         }
         for waiter in waiters { waiter.resume() }
+        waitingLoads.end()
     }
 
     // MARK: Requests

@@ -151,7 +151,7 @@ final class Inbox {
                 ? try receiveResponse(message, place)
                 : try receiveRequest(message, place, isAbsent: residency == .absent)
         } catch let error as ActorError {
-            if error == .storeUnavailable || error == .pausedAfterExit { return .failed }
+            if [.storeUnavailable, .pausedAfterExit, .awaitsMemory].contains(error) { return .failed }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
             // redelivery. No caller is waiting that could retry it.
             if message.isOneWay || message.isSend, error.is(.outboxFull), mayBlock(place) { return .held }
@@ -345,11 +345,8 @@ final class Inbox {
             case .answer(let number, let reply):
                 let run = try stored.runRecord()
                 var core = WorkflowCore(startedAt: stored.createdAt)
-                for entry in try shard.store.history(
-                    of: stored.id, in: partition.id, run?.lineage ?? RunLineage())
-                {
-                    core.restore(entry)
-                }
+                let storage = StoredItems(store: shard.store, actor: stored.id, partition: partition.id)
+                core.restore(all: try StoredHistory(in: storage, run?.lineage ?? RunLineage()).entries)
                 guard let call = core.waitingCall(partition: place.source.rawValue, number: number),
                     case .call(let sent, let deadline, _) = call.operation
                 else { return drop(message, place) }

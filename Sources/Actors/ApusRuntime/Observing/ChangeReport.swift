@@ -64,7 +64,7 @@ struct ChangeReport {
         return cursor
     }
 
-    func delivery(of address: ActorAddress) -> EventDelivery {
+    func delivery(of address: ActorAddress) throws -> EventDelivery {
         let ranges = Payload(
             encoding: changes.retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
         let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
@@ -73,7 +73,7 @@ struct ChangeReport {
                 of: view.run, owed: owed, unstarted: changes.unstartedRollbacks,
                 cancelledBranches: changes.cancelledBranches)
         }
-        let page = changes.shown.lazy.map { encode($0.entry, rollbacks) }.prefix(encodedWithin: room)
+        let page: [Payload.Verbatim] = try firstEntries(within: room, rollbacks)
         let isPartial = page.count < changes.shown.count
         var place = endCursor
         if isPartial, let last = changes.shown.prefix(page.count).last {
@@ -89,11 +89,24 @@ struct ChangeReport {
             isPartial: isPartial)
     }
 
-    private func encode(_ entry: HistoryEntry, _ rollbacks: RollbackStates?) -> Payload.Verbatim {
+    /// Encodes at least one entry, if there is one.
+    private func firstEntries(within room: Int, _ rollbacks: RollbackStates?) throws -> [Payload.Verbatim] {
+        var page: [Payload.Verbatim] = []
+        var byteCount: Int = 0
+        for change in changes.shown {
+            let encoded: Payload = encode(try changes.whole(change.entry), rollbacks)
+            byteCount += encoded.bytes.count + 1
+            guard byteCount <= room || page.isEmpty else { break }
+            page.append(encoded.verbatim)
+        }
+        return page
+    }
+
+    private func encode(_ entry: HistoryEntry, _ rollbacks: RollbackStates?) -> Payload {
         let name = view.lineage.stepKeySeed(runName: view.runName, sequence: entry.sequence)
         var shown = EntryDocument(
             entry, run: name, cancelled: changes.cancelledBranches, runStatus: view.runStatus)
         shown.rollbackState = rollbacks?.state(of: entry)?.rawValue
-        return Payload(encoding: shown, depth: 2).verbatim
+        return Payload(encoding: shown, depth: 2)
     }
 }

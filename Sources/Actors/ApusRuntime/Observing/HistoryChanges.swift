@@ -20,6 +20,13 @@ struct HistoryChanges {
     private(set) var retainedSequences: RangeSet<UInt64>
     /// The time of the history's last change.
     let newestTime: UInt64
+    /// Returns an entry with its values, which a large stored history omits.
+    private(set) var whole: (HistoryEntry) throws -> HistoryEntry = { $0 }
+
+    init(_ stored: StoredHistory) {
+        self.init(history: stored.entries)
+        whole = stored.whole
+    }
 
     /// Orders a whole history.
     init(history: [HistoryEntry]) {

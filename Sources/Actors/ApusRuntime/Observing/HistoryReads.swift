@@ -30,20 +30,40 @@ final class HistoryReads {
         let shard = partition.shard
         // Reply only after the commit, because a crash could revert the data that is read here (A12).
         let position: LogPosition = actor.liveActor == nil ? .zero : partition.position
+        let bytesMax: Int = shard.settings.unpagedHistoryBytesMax
         var pages = HistoryPages()
         func encodePage(from start: Int?) {
             guard !request.isFinished else { return }
-            let (members, next) = snapshot.page(from: start, limit: ReadHistoryPage.limitMax)
-            _ = pages.append(.object(members + ["next": next?.description]))
-            guard let next else {
-                shard.replyToRead(request, with: .success(.document(pages.document)), at: position)
-                return
+            let outcome: Result<Int?, any Error> = Result {
+                try Self.appendPage(of: snapshot, from: start, to: &pages, within: bytesMax)
             }
-            // `unsafe` is acceptable because the closure runs only on the shard.
-            nonisolated(unsafe) let encodeNext = { encodePage(from: next) }
-            shard.executor.postToNextRound { encodeNext() }
+            switch outcome {
+            case .failure(let error):
+                shard.replyToRead(request, with: .failure(error as? ActorError ?? .hostFailure(error)))
+            case .success(nil):
+                shard.replyToRead(request, with: .success(.document(pages.document)), at: position)
+            case .success(let next?):
+                // `unsafe` is acceptable because the closure runs only on the shard.
+                nonisolated(unsafe) let encodeNext = { encodePage(from: next) }
+                shard.executor.postToNextRound { encodeNext() }
+            }
         }
         encodePage(from: nil)
+    }
+
+    /// Returns the start of the next page, if there is one.
+    private static func appendPage(
+        of snapshot: HistorySnapshot, from start: Int?, to pages: inout HistoryPages, within bytesMax: Int
+    ) throws -> Int? {
+        guard pages.byteCount <= bytesMax else {
+            throw ActorError(
+                .tooLarge,
+                "the history exceeds the limit of \(bytesMax) bytes for one response; use `paged=true`",
+                metadata: ["limit": String(bytesMax)])
+        }
+        let (members, next) = try snapshot.page(from: start, limit: ReadHistoryPage.limitMax)
+        _ = pages.append(.object(members + ["next": next?.description]))
+        return next
     }
 
     /// Returns a page, and keeps its snapshot if more pages follow.
@@ -59,7 +79,7 @@ final class HistoryReads {
                 id: partition.shard.generator.next(), address: actor.address, subject: operation.subject,
                 snapshot: try actor.snapshot(of: operation.subject), expiry: expiry)
         }
-        let (members, next) = read.snapshot.page(from: start, limit: operation.limit)
+        let (members, next) = try read.snapshot.page(from: start, limit: operation.limit)
         guard let next else { return .object(members) }
         if openReads.count == Self.openReadsMax { openReads.removeFirst() }
         openReads.append(read)

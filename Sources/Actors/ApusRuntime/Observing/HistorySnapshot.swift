@@ -7,7 +7,7 @@ struct HistorySnapshot {
     enum Member {
         /// A value of the first page.
         case value(Payload?)
-        case list(count: Int, element: (Int) -> Payload)
+        case list(count: Int, element: (Int) throws -> Payload)
     }
 
     /// The size at which a page ends. Its last element may exceed it.
@@ -18,7 +18,7 @@ struct HistorySnapshot {
     /// Encodes up to `limit` list elements.
     /// - Parameter start: The number of elements in earlier pages, or nil for the first page.
     /// - Returns: The page, and the start of the next one, if there is one.
-    func page(from start: Int?, limit: Int) -> (members: JSONMembers, next: Int?) {
+    func page(from start: Int?, limit: Int) throws -> (members: JSONMembers, next: Int?) {
         var page: JSONMembers = [:]
         var bytes = 0
         var position = start ?? 0
@@ -33,7 +33,7 @@ struct HistorySnapshot {
             case .list(let count, let element):
                 var elements: [Payload.Verbatim] = []
                 while position < min(end, listStart + count), bytes < Self.pageBytes {
-                    let encoded = element(position - listStart)
+                    let encoded = try element(position - listStart)
                     elements.append(encoded.verbatim)
                     bytes += encoded.bytes.count
                     position += 1

@@ -33,7 +33,7 @@ final class Observers {
             let view = try view(of: address)
             let history = try view.history()
             let place = observer.resumePosition.flatMap(ChangeCursor.init)
-            let delivery = ChangeReport(view, history: history, after: place).delivery(of: address)
+            let delivery = try ChangeReport(view, history: history, after: place).delivery(of: address)
             send(delivery, to: [observer])
             guard !delivery.isPartial else {
                 if !view.hasPendingOperations { cache(history, of: ActorID(rawValue: view.actorID)) }
@@ -184,7 +184,7 @@ final class Observers {
             report = ChangeReport(view, changes: actor.takeChanges())
             actor.document = view.document
         }
-        let delivery = report.delivery(of: address)
+        let delivery = try report.delivery(of: address)
         let list = partition.subscriptions
         // If the changes do not fit in one event, unregister the observers. They resubscribe to fetch the
         // rest.
@@ -236,10 +236,11 @@ final class Observers {
         view.history = { [self] in
             if let cachedHistory, cachedHistory.id == id { return cachedHistory.history }
             // The history is not in memory if the run has ended.
-            if let actor, actor.run.history.entryCount > 0 {
+            if let actor, actor.run.history.entryCount > 0, !actor.parts.exceedsMemory {
                 return HistoryChanges(history: Self.recordedHistory(of: actor))
             }
-            return HistoryChanges(history: try shard.store.history(of: id, in: partition.id, lineage))
+            let storage = StoredItems(store: shard.store, actor: id, partition: partition.id)
+            return HistoryChanges(try StoredHistory(in: storage, lineage))
         }
         return view
     }

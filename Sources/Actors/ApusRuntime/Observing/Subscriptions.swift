@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusExecutor
 import ApusProtocol
@@ -188,10 +189,7 @@ final class Subscriptions {
         }
         do {
             guard let stored = try shard.store.actor(at: address, in: partition.id) else { return (0, []) }
-            var events = RetainedEvents()
-            for item in try shard.store.items(of: stored.id, in: partition.id, space: .event) {
-                try events.restore(id: item.id, value: item.body)
-            }
+            let events = try RetainedEvents(DescribedActor.stored(stored, partition).storage, names: [event])
             return (stored.id.rawValue, events.last(event, count: count))
         } catch {
             shard.logger.error("cannot read the retained events of \(address): \(error)")

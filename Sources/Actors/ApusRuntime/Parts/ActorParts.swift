@@ -33,6 +33,11 @@ final class ActorParts {
     var imageCursor: ImageCursor?
     /// Whether the parts are still empty, because the state of the stored actor is being decoded.
     var awaitsRestore: Bool = false
+    /// Whether the actor is too large for the node. It is then parked, and its history and schedules lack
+    /// their values, so only messages and its deletion may change it.
+    var exceedsMemory: Bool = false {
+        didSet { schedules.keepsInputs = !exceedsMemory }
+    }
 
     /// The earliest wake time of any part, cached by `refreshTimes` because each step reads it.
     private(set) var wakeTime: Timestamp?

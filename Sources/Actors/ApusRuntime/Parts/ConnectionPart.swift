@@ -41,7 +41,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     var deadline: Timestamp? { isTimerSuspended ? nil : wakeTime }
 
     func restore(_ host: any PartHost) throws {
-        let table = try ConnectionTable(items: host.storage.items(in: .connection).map { ($0.id, $0.body) })
+        let table = try ConnectionTable(host.storage)
         lockedTable.withLock { $0 = table }
         wasUsed = table.hasRecords
         if !table.endedRecords.isEmpty { wakeTime = host.now }

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import Logging
@@ -10,7 +11,8 @@ import Logging
 ///
 /// An actor can have any number of keys, so memory has only the recently used ones, and a lookup reads the
 /// others from storage. A key leaves memory only when storage has its current value (A200). `KeySweep`
-/// deletes the expired keys that are only in storage.
+/// deletes the expired keys that are only in storage. Large replies, also those of sessions, leave memory in
+/// the same way.
 final class DeduplicationPart: ActorPart {
     /// The result of looking up a request.
     enum DuplicateCheck: Equatable {
@@ -23,7 +25,15 @@ final class DeduplicationPart: ActorPart {
     private static let entriesPerPage = 128
     private static let keysUnloadedPerRound: Int = 256
 
+    /// The size above which a reply is read from storage for a duplicate, instead of staying in memory.
+    static let smallReplyBytesMax: Int = 2 << 10
+    /// The total size of the large replies at which they are dropped from memory.
+    private static let largeRepliesBytesMax: Int = 2 << 20
+
     private var core = DeduplicationCore()
+    /// The requests whose large replies have entered memory since the last were dropped.
+    private var largeReplies: [RequestIdentityID] = []
+    private var largeRepliesBytes: Int = 0
     private var isUnloading: Bool = false
     /// The last key that storage did not have. It saves reads, because a request looks its key up repeatedly.
     private var absentKey: RequestIdentityID?
@@ -38,7 +48,12 @@ final class DeduplicationPart: ActorPart {
         core.firstUnloadedID = []
         while let first = core.firstUnloadedID, !core.areSessionsLoaded {
             let page = try readPage(from: first, host)
-            for item in page.items { try core.restore(id: item.id, value: item.body) }
+            for item in page.items {
+                try core.restore(id: item.id, value: item.body)
+                guard item.body.count > Self.smallReplyBytesMax else { continue }
+                let identity: RequestIdentityID = try RequestIdentityID.decode(item.id)
+                if !identity.isKey { _ = core.unload(identity, storedAs: item.body) }
+            }
             core.firstUnloadedID = page.nextID
         }
         core.stopLoading()
@@ -47,25 +62,42 @@ final class DeduplicationPart: ActorPart {
     private func readPage(
         from first: [UInt8], _ host: any PartHost
     ) throws -> (items: [PagedItems.Item], nextID: [UInt8]?) {
-        let page = try host.storage.items(from: first, limit: Self.entriesPerPage, in: .deduplication)
-        let nextID = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
-        return (page.map { ($0.id, $0.body) }, nextID)
+        let page = try host.storage.itemBatch(from: first, limit: Self.entriesPerPage, in: .deduplication)
+        return (page.items.map { ($0.id, $0.body) }, page.nextID)
     }
 
     /// Ensures that a key is in memory until the end of the current job, if it is stored.
     private func load(_ key: RequestIdentityID, _ host: any PartHost) throws(ActorError) {
-        guard key.isKey, core.mayBeUnloaded(key), key != absentKey else { return }
+        guard core.mayBeUnloaded(key), key != absentKey else { return }
         do {
             guard let value = try host.storage.item(key.encoded, in: .deduplication) else {
                 absentKey = key
                 return
             }
             try core.load(key, storedAs: value, at: host.now.rawValue)
+            if value.count > Self.smallReplyBytesMax { addLargeReply(to: key, bytes: value.count, host) }
         } catch {
             host.logger.error("cannot read a deduplication entry of \(host.address): \(error)")
             throw .hostFailure(error)
         }
         unloadIfFull(host)
+    }
+
+    private func addLargeReply(to request: RequestIdentityID, bytes: Int, _ host: any PartHost) {
+        largeReplies.append(request)
+        largeRepliesBytes += bytes
+        guard largeRepliesBytes > Self.largeRepliesBytesMax else { return }
+        let requests: [RequestIdentityID] = exchange(&largeReplies, with: [])
+        largeRepliesBytes = 0
+        host.afterRecordsAreApplied { [self] in
+            guard host.isActive else { return }
+            absentKey = nil
+            for request in requests {
+                // After a failed read, the reply stays in memory.
+                let stored: [UInt8]? = try? host.storage.item(request.encoded, in: .deduplication)
+                _ = core.unload(request, storedAs: stored)
+            }
+        }
     }
 
     private func unloadIfFull(_ host: any PartHost) {
@@ -258,6 +290,9 @@ final class DeduplicationPart: ActorPart {
         var changes: [DeduplicationCore.Change] = []
         for request in [identity] + calls {
             changes += core.record(request, outcome, at: host.now.rawValue) { host.isUnfinished($0) }
+            if case .reply(let bytes) = outcome, bytes.count > Self.smallReplyBytesMax {
+                addLargeReply(to: request, bytes: bytes.count, host)
+            }
         }
         if identity.isKey { unloadIfFull(host) }
         return changes.map(TurnOperation.init)
@@ -289,6 +324,9 @@ final class DeduplicationPart: ActorPart {
             identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : request.storableFingerprint, at: host.now.rawValue
         ) { host.isUnfinished($0) }
+        if case .reply(let bytes) = outcome, bytes.count > Self.smallReplyBytesMax {
+            addLargeReply(to: identity, bytes: bytes.count, host)
+        }
         if identity.isKey { unloadIfFull(host) }
         guard isMessageKey else { return changes.map(TurnOperation.init) }
         if let call = request.hostKey, case .reply = outcome {

@@ -12,9 +12,7 @@ final class EventPart: ActorPart {
 
     func restore(_ host: any PartHost) throws {
         guard !host.kind.retainedEventCounts.isEmpty else { return }
-        for item in try host.storage.items(in: .event) {
-            try retainedEvents.restore(id: item.id, value: item.body)
-        }
+        retainedEvents = try RetainedEvents(host.storage, names: host.kind.retainedEventCounts.keys)
     }
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {

@@ -46,10 +46,13 @@ final class SchedulePart: ActorPart {
     /// The warnings that would otherwise repeat with each firing.
     private var loggedWarnings: Set<ScheduleWarning> = []
 
+    /// False for an actor that exceeds the node's memory. It is parked, so no schedule fires or changes.
+    var keepsInputs: Bool = true
+
     var wakeTime: Timestamp? { isEmpty ? nil : table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
-        table = try ScheduleTable(host.storage.items(in: .schedule))
+        table = try ScheduleTable(host.storage, keepsInputs: keepsInputs)
         hasReportedFailure = table.statuses.hasFailure
         if !host.kind.storedNames.actions.isEmpty { table.renameActions(host.kind.storedNames.action) }
     }
@@ -386,7 +389,7 @@ final class SchedulePart: ActorPart {
 
     static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         let table: ScheduleTable =
-            try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storedItems(.schedule))
+            try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storage, keepsInputs: false)
         let hasWork: Bool = table.wakeTime != nil || table.statuses.hasPause
         return hasWork ? ExpiryBlocker(.schedule) : nil
     }
@@ -406,6 +409,6 @@ extension [ScheduleTable.Change] {
 extension HostStore {
     /// The schedules of an actor that is not in memory.
     func schedules(of actor: ActorID, in partition: PartitionID) throws -> ScheduleTable {
-        try ScheduleTable(items(of: actor, in: partition, space: .schedule))
+        try ScheduleTable(StoredItems(store: self, actor: actor, partition: partition), keepsInputs: false)
     }
 }

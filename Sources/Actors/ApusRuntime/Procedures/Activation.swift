@@ -128,14 +128,22 @@ struct Activation: ActorProcedure {
     // MARK: Loading
 
     /// Loads a stored actor, and wakes it once its migrations have succeeded or failed.
-    func load(_ stored: StoredActor) throws {
+    /// - Parameter excess: The actor's size if it is too large for the node.
+    func load(_ stored: StoredActor, excess: LoadSize?) throws {
         // Read this first, because a successful migration clears the previous activation's failure.
         let backoff: WakeRetry.Backoff? = actor.wakeRetry.backoff
         let hasStagedChange = try parts.database.pages.stagingMarker() != nil
         parts.awaitsRestore = true
-        loadInstance(stored)
+        if let excess {
+            park(stored, forExcess: excess)
+        } else {
+            loadInstance(stored)
+        }
         parts.awaitsRestore = false
         if !run.status.hasEnded { try run.loadHistory() }
+        if let check = actor.replayCheck, let finding = run.history.sizeFinding(for: actor.options) {
+            check.report(finding)
+        }
         try parts.restore(actor)
         guard !actor.isParked else { return wake(after: backoff) }
         let isUpdated = stored.state.map { $0 != actor.instance.encodedState } ?? false
@@ -153,8 +161,24 @@ struct Activation: ActorProcedure {
         }
     }
 
+    /// Parks an actor that is too large, in memory only, so that a node with more memory can load it.
+    private func park(_ stored: StoredActor, forExcess size: LoadSize) {
+        parts.exceedsMemory = true
+        installParkedInstance(.exceedsMemory, state: stored.state)
+        guard partition.actors.unreadableActors[actor.id]?.cause != .exceedsMemory else { return }
+        let reason: String = """
+            the actor needs about \(size.bytes >> 20) MiB of memory, which is more than half of the node's \
+            limit; give the node more memory, or export and delete the actor
+            """
+        shard.logger.error("cannot load \(address): \(reason)")
+        markUnreadable(.exceedsMemory, reason)
+    }
+
     /// Decodes the state. On failure, the actor is parked in memory only, so a new deployment can retry.
     private func loadInstance(_ stored: StoredActor) {
+        if partition.actors.unreadableActors[actor.id]?.cause == .exceedsMemory {
+            partition.actors.unreadableActors[actor.id] = nil
+        }
         if let parking = actor.explicitParking {
             return installParkedInstance(.parked(address, parking), state: stored.state)
         }

@@ -41,6 +41,11 @@ struct ManagementCommand {
             actor.run.settle()
         }
         if actor.replyIfDuplicate(request) { return }
+        // A command could store the entries whose values were not loaded.
+        if actor.parts.exceedsMemory {
+            actor.rejectParked(request, .exceedsMemory)
+            return
+        }
         // A resend that has begun has met its conditions, and may have changed their result.
         let hasBegun = request.resendStage != nil
         if !hasBegun, let violation {
@@ -307,7 +312,7 @@ struct ManagementCommand {
             unpark(with: recordCommand("the actor was released"))
         } else if let loadFailure {
             switch loadFailure.cause {
-            case .unreadableState: throw loadFailure.rejection
+            case .unreadableState, .exceedsMemory: throw loadFailure.rejection
             case .failedMigration: try retryMigration()
             case .failedWakeHook:
                 try actor.activation.retryWakeHook()

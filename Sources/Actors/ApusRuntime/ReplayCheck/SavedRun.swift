@@ -36,23 +36,20 @@ package struct SavedRun: Codable, Sendable {
 
     /// Returns the JSON of this run with the given lists, which can be encoded in pages.
     func snapshot(
-        history: [HistoryEntry], messages: some RandomAccessCollection<[UInt8]>,
-        schedules table: ScheduleTable
+        history: StoredHistory, messages: [[UInt8]], schedules reader: ScheduleReader
     ) throws -> HistorySnapshot {
-        func list(_ items: some RandomAccessCollection<[UInt8]>) -> HistorySnapshot.Member {
-            .list(count: items.count) { offset in
-                let item = items[items.index(items.startIndex, offsetBy: offset)]
-                return Payload("\"\(Data(item).base64EncodedString())\"")
-            }
+        func list<Item>(
+            _ items: [Item], encoding encode: @escaping (Item) throws -> [UInt8]
+        ) -> HistorySnapshot.Member {
+            .list(count: items.count) { Payload("\"\(Data(try encode(items[$0])).base64EncodedString())\"") }
         }
         var values = Payload(try jsonLine()).members ?? [:]
         values["history"] = nil
-        let schedules = table.schedules.values.sorted { $0.name < $1.name }
         var members: [(name: String, member: HistorySnapshot.Member)] = []
         for name in values.keys.sorted() { members.append((name, .value(values[name]))) }
-        members.append(("history", list(history.lazy.map { $0.encoded() })))
-        members.append(("messages", list(messages)))
-        members.append(("schedules", list(schedules.lazy.map { $0.encoded() })))
+        members.append(("history", list(history.entries) { try history.whole($0).encoded() }))
+        members.append(("messages", list(messages) { $0 }))
+        members.append(("schedules", list(reader.sortedByName) { try reader.whole($0).encoded() }))
         return HistorySnapshot(members: members)
     }
 

@@ -39,7 +39,7 @@ extension DescribedActor {
     }
 
     private func entries(of run: RunRecord) throws -> [HistoryEntry] {
-        try liveActor?.run.history.entries ?? store.history(of: id, in: partition.id, run.lineage)
+        try liveActor?.run.history.entries ?? StoredHistory(in: storage, run.lineage).entries
     }
 
     /// Whether the run has ended, or waits only for new messages without a timeout.

@@ -33,10 +33,11 @@ extension DescribedActor {
         return found
     }
 
+    /// Returns the history for a plan or a report. A large one may lack the values of finished work.
     func history(of record: RunRecord) throws -> WorkflowCore {
         if let live = liveActor?.run.history, live.entryCount > 0 || !record.status.hasEnded { return live }
         var history: WorkflowCore = record.emptyHistory
-        history.restore(all: try store.history(of: id, in: partition.id, record.lineage))
+        history.restore(all: try StoredHistory(in: storage, record.lineage).entries)
         return history
     }
 }

@@ -53,11 +53,12 @@ struct OwedItems {
         while last < .max {
             let first: [UInt8] = TurnOperation.itemID(last + 1)
             var page: [UInt64: Change] = [:]
-            for item in try storage.items(from: first, limit: Self.itemsPerRead, in: .owedRollback) {
+            let batch = try storage.itemBatch(from: first, limit: Self.itemsPerRead, in: .owedRollback)
+            for item in batch.items {
                 last = try TurnOperation.itemNumber(item.id)
                 page[last] = .put(item.body)
             }
-            if page.count < Self.itemsPerRead { last = .max }
+            if batch.nextID == nil { last = .max }
             while let id = changedIDs.first, id <= last {
                 page[id] = changes[id]
                 changedIDs.removeFirst()

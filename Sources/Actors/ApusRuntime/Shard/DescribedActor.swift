@@ -38,10 +38,6 @@ enum DescribedActor {
         }
     }
 
-    func storedItems(_ space: ItemSpace) throws -> [StoredItem] {
-        try store.items(of: id, in: partition.id, space: space)
-    }
-
     func runRecord() throws -> RunRecord? {
         switch self {
         case .stored(let actor, _): try actor.runRecord()
@@ -99,24 +95,25 @@ enum DescribedActor {
         try subject == .savedRun ? savedRun() : history(isPrevious: subject == .previous)
     }
 
+    /// The actor if it is in memory with all of its values.
+    var wholeActor: LiveActor? { liveActor?.parts.exceedsMemory == false ? liveActor : nil }
+
     private func savedRun() throws -> HistorySnapshot {
+        let stored: StoredActor
         switch self {
         case .live(let actor):
             if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
-            let stored = StoredActor(
+            stored = StoredActor(
                 id: actor.id, address: actor.address, createdAt: actor.createdAt,
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,
                 wakeAt: nil)
-            return try SavedRun(stored, store.identity.cluster).snapshot(
-                history: actor.run.entriesIfInterrupted, messages: savedMessages(),
-                schedules: actor.parts.schedules.table)
-        case .stored(let actor, let partition):
-            let lineage = try actor.runRecord()?.lineage ?? RunLineage()
-            return try SavedRun(actor, store.identity.cluster).snapshot(
-                history: store.history(of: id, in: partition.id, lineage),
-                messages: savedMessages(),
-                schedules: store.schedules(of: id, in: partition.id))
+        case .stored(let actor, _): stored = actor
         }
+        let history: StoredHistory =
+            try wholeActor.map { StoredHistory($0.run.entriesIfInterrupted, in: storage) }
+            ?? StoredHistory(in: storage, runRecord()?.lineage ?? RunLineage())
+        return try SavedRun(stored, store.identity.cluster).snapshot(
+            history: history, messages: savedMessages(), schedules: ScheduleReader(self))
     }
 
     /// Returns the oldest messages of each queue, encoded. A saved run is built in memory, so it is limited.
@@ -133,10 +130,13 @@ enum DescribedActor {
         liveActor?.recordProgress()
         let run = try runRecord()
         let current = run?.lineage ?? RunLineage()
-        var loaded = isPrevious ? liveActor?.run.previousEntries : liveActor?.run.history.entries
+        var loaded = isPrevious ? liveActor?.run.previousEntries : wholeActor?.run.history.entries
         // Activation does not load the history of an ended run, so read it from storage.
         if !isPrevious, run?.status.hasEnded == true, loaded?.isEmpty == true { loaded = nil }
-        let entries = try loaded ?? store.history(of: id, in: partition.id, current, isPrevious: isPrevious)
+        let history: StoredHistory =
+            try loaded.map { StoredHistory($0, in: storage) }
+            ?? StoredHistory(in: storage, current, isPrevious: isPrevious)
+        let entries: [HistoryEntry] = history.entries
         let lineage = isPrevious ? current.previousLineage : current
         let name = LiveActor.runName(store.identity, address, id, lineage)
         let cancelled = BranchCancellation.cancelledBranches(entries)
@@ -150,7 +150,8 @@ enum DescribedActor {
         let states: [RollbackState?] = shown.map(rollbacks.state)
         let list = HistorySnapshot.Member.list(count: shown.count) { index in
             let seed = lineage.stepKeySeed(runName: name, sequence: shown[index].sequence)
-            var entry = EntryDocument(shown[index], run: seed, cancelled: cancelled, runStatus: status)
+            let whole: HistoryEntry = try history.whole(shown[index])
+            var entry = EntryDocument(whole, run: seed, cancelled: cancelled, runStatus: status)
             entry.rollbackState = states[index]?.rawValue
             return Payload(encoding: entry, depth: 2)
         }

@@ -31,6 +31,10 @@ extension Shard {
         caller = .request(request)
         defer { caller = nil }
         do { try route(request, to: slot?.actor, in: partition) } catch let error as ActorError {
+            if error == .awaitsMemory {
+                partition.actors.makeSlot(at: address).queue.block(request)
+                return
+            }
             // Errors such as "not found" come from committed data, so there is no commit to wait for.
             replyToRead(request, with: .failure(error), at: .zero)
         } catch {

@@ -129,6 +129,8 @@ final class ActorDirectory {
             } else {
                 try activate(stored).wakeRetry.hibernateIfParked()
             }
+        } catch let error as ActorError where error == .awaitsMemory {
+            partition.loader.waitingLoads.markDue(id)
         } catch let error as StoreError where error.isTransient {
             partition.retryRead(of: id, after: error)
         } catch {
@@ -157,17 +159,42 @@ final class ActorDirectory {
 
     /// Loads a stored actor. If `parking` is set, the actor is loaded without its code, for one management
     /// command.
+    /// - Throws: `ActorError.awaitsMemory` if the actor is now in `WaitingLoads`.
     func activate(_ stored: StoredActor, parkedAs parking: Parking? = nil) throws -> LiveActor {
+        let kind: any ActorKindDefinition = try shard.kind(stored.address)
+        guard let budget = shard.settings.loadBudget else { return try load(stored, kind, parkedAs: parking) }
+        let waitingLoads: WaitingLoads = partition.loader.waitingLoads
+        if waitingLoads.contains(stored.id) { throw ActorError.awaitsMemory }
+        let storage = StoredItems(store: shard.store, actor: stored.id, partition: partition.id)
+        let size = try LoadSize(of: stored, kind, in: storage)
+        guard budget.canEverAdmit(size) else {
+            return try load(stored, kind, parkedAs: parking, excess: size)
+        }
+        guard budget.beginLoad(of: size) else {
+            waitingLoads.add(stored.id, at: stored.address, size: size)
+            throw ActorError.awaitsMemory
+        }
+        return try load(stored, kind, parkedAs: parking, admitted: size)
+    }
+
+    /// - Parameters:
+    ///   - excess: The size of an actor that is too large, and is therefore loaded without its values.
+    ///   - admitted: The size with which `LoadBudget` has admitted the load.
+    private func load(
+        _ stored: StoredActor, _ kind: any ActorKindDefinition, parkedAs parking: Parking?,
+        excess: LoadSize? = nil, admitted: LoadSize? = nil
+    ) throws -> LiveActor {
+        // Use a job instead of `defer`, which a trap in user code would skip.
+        if let admitted { shard.post { [shard] in shard.settings.loadBudget?.endLoad(of: admitted) } }
         try partition.claims.pager.load(stored.id)
         let actor = try LiveActor(
-            restoring: stored, kind: try shard.kind(stored.address), shard: shard, in: partition,
-            parkedAs: parking)
+            restoring: stored, kind: kind, shard: shard, in: partition, parkedAs: parking)
         // Occupy the slot first, so that requests that arrive while the state is decoded wait for this
         // activation.
         occupySlot(with: actor)
         register(actor)
         do {
-            try actor.activation.load(stored)
+            try actor.activation.load(stored, excess: excess)
         } catch {
             actor.replayCheck?.finish("the actor cannot be loaded: \(error)")
             discard(actor)

@@ -7,6 +7,7 @@ struct LoadFailure {
     enum Cause: Equatable {
         case unreadableState
         case failedMigration
+        case exceedsMemory
         case failedWakeHook(WakeRetry.Backoff)
     }
 
@@ -24,6 +25,7 @@ struct LoadFailure {
         switch cause {
         case .unreadableState: .stateUnreadable
         case .failedMigration: .databaseUnreadable
+        case .exceedsMemory: .exceedsMemory
         case .failedWakeHook: .wakeHookFailed
         }
     }

@@ -228,8 +228,8 @@ final class StreamReaders {
         func runEnd() throws -> StreamEnd? {
             let record = try stored.runRecord()
             guard let status = record?.workflowStatus, status.hasEnded else { return nil }
-            let hasNoRun =
-                try status == .completed && store.items(of: stored.id, in: id, space: .history).isEmpty
+            let storage = StoredItems(store: store, actor: stored.id, partition: id)
+            let hasNoRun = try status == .completed && !storage.hasItems(in: .history)
             return hasNoRun ? nil : StreamEnd(status)
         }
         return Source(

@@ -42,8 +42,8 @@ extension RunCore {
     }
 
     /// Makes room in a full history, and returns the sequence numbers of the entries to delete.
-    package mutating func trimHistory(capacity: Int) -> [UInt64] {
-        HistoryTrimmer.trim(&history, capacity: capacity)
+    package mutating func trimHistory(capacity: Int, bytesMax: Int) -> [UInt64] {
+        HistoryTrimmer.trim(&history, capacity: capacity, bytesMax: bytesMax)
     }
 
     // MARK: Branches

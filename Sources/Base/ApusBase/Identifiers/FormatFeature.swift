@@ -14,6 +14,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case mappedFirstEra
     /// The entry of a race stores whether it is a deadline or a `run(until:)`.
     case branchRoles
+    /// An operation lists the schedules of an actor with their inputs.
+    case schedulePages
     /// A step records whether an attempt had an unknown outcome, if its failures do not show that.
     case unknownOutcomes
     /// A response between actors follows its sender's earlier messages.

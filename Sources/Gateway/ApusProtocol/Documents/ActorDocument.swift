@@ -125,6 +125,7 @@ package struct FailureDocument: WireDocument {
 package struct ScheduleDocument: WireDocument {
     package var name: String = ""
     package var action: String = ""
+    /// Present only in the output of `ListSchedules`, because the inputs of one actor can have 64 MiB.
     package var input: JSONValue?
     /// The schedule expression.
     package var comes: String = ""

@@ -10,7 +10,7 @@ extension OperationDefinition {
             ListMessages.definition, ListStreams.definition, ListOwedRollbacks.definition,
             ReadDeletionPlan.definition, ReadAdvice.definition, ExportRows.definition,
             ExportDatabaseChunk.definition,
-            ExportContents.definition,
+            ExportContents.definition, ListSchedules.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
         + BlobRequest.definitions + JobRequest.definitions
 

@@ -154,3 +154,29 @@ package struct StoredItem: Hashable, Sendable {
         self.body = body
     }
 }
+
+/// Consecutive items of one space. A batch ends with the item at which it reaches `bytesMax`.
+package struct ItemBatch: Sendable {
+    package static let bytesMax: Int = 1 << 20
+
+    package let items: [StoredItem]
+    /// The identifier at which the next batch starts, or nil if no item follows.
+    package let nextID: [UInt8]?
+
+    /// - Parameter isFull: Whether a limit has ended the batch, so that more items may follow.
+    package init(_ items: [StoredItem], isFull: Bool) {
+        self.items = items
+        nextID = isFull ? items.last.map { $0.id + [0] } : nil
+    }
+}
+
+/// The number and the total size of some items.
+package struct ItemTotals: Equatable, Sendable {
+    package var count: Int
+    package var byteCount: Int
+
+    package init(count: Int = 0, byteCount: Int = 0) {
+        self.count = count
+        self.byteCount = byteCount
+    }
+}

@@ -128,6 +128,21 @@ struct MailboxCoreTests {
         #expect(try QueuedMessage.decode(bytes) == message)
     }
 
+    @Test("A40: events beyond the size limit are evicted, even if an earlier release has stored them")
+    func retainedEventsAreLimitedBySize() throws {
+        let payload = [UInt8](repeating: 1, count: RetainedEvents.bytesMax / 2)
+        var events = RetainedEvents()
+        let added = (1...3).map { _ in events.add("e", payload, count: 10) }
+        #expect(added.map(\.deleted) == [[], [], [added[0].id]])
+
+        var restored = RetainedEvents()
+        for item in added { try restored.restore(id: item.id, value: item.value) }
+        #expect(restored.last("e", count: 10).map(\.number) == [2, 3])
+        let deleted: [[UInt8]] = restored.add("e", payload + payload + [1], count: 10).deleted
+        #expect(deleted == added.map(\.id))
+        #expect(restored.last("e", count: 10).map(\.number) == [4])
+    }
+
     @Test("A40: the latest events of each name are retained, restored and stably encoded")
     func latestEventsAreRetained() throws {
         var events = RetainedEvents()

@@ -33,7 +33,8 @@ private struct Vault: DurableActor {
     let entries: DurableStream<Int> = DurableStream("entries")
     let options: ActorOptions = ActorOptions(
         creation: .explicit, idle: .seconds(5), actionTimeout: .minutes(2), retainedIterations: 3,
-        historyMax: 10_000, turnTimeout: .minutes(2), uploadBytesMax: 1 << 20, failedRollbacks: .retry,
+        historyMax: 10_000, historyBytesMax: 8 << 20, turnTimeout: .minutes(2), uploadBytesMax: 1 << 20,
+        failedRollbacks: .retry,
         updatesDatabaseInBackground: true, secureDelete: true)
     let retention: RetentionPolicy = RetentionPolicy(
         completed: .days(30), failed: .days(30), cancelled: .days(30), idle: .days(60), from: .endOfRun,

@@ -75,6 +75,7 @@ struct LimitPageTests {
             Limit("One event", bytes: ConnectionLimits.eventBytesMax),
             Limit("All events of one turn", bytes: RecordAdmission.turnBytesMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
+            Limit("Total size of those retained events", bytes: RetainedEvents.bytesMax),
             Limit("Blob", bytes: Blob.bytesMax),
             Limit("Unfinished client uploads per actor", BlobPart.clientUploadsMax),
             Limit("Unfinished blobs per actor, including those of running steps", BlobPart.pendingBlobsMax),
@@ -98,6 +99,7 @@ struct LimitPageTests {
             Limit("User of a connection", bytes: ConnectionLimits.userBytesMax),
             Limit("Tags per connection", ConnectionLimits.tagsMax),
             Limit("One tag", bytes: ConnectionLimits.tagBytesMax),
+            Limit("States, presences and tags of all connections", bytes: ConnectionLimits.valueBytesMax),
             Limit("Reason for closing a connection", bytes: ConnectionLimits.reasonBytesMax),
             Limit("Events stored for replay", options.replayEventsMax, "ConnectionOptions.replayEventsMax"),
             Limit("Total size of those events", bytes: ConnectionLimits.replayBytesMax),
@@ -119,6 +121,7 @@ struct LimitPageTests {
             Limit("Branches of a join or race", BranchRecord.countMax),
             Limit("Child runs that end with their parent", RunCore.childrenMax),
             Limit("Operations in a history", options.historyMax, "ActorOptions.historyMax"),
+            Limit("Values in a history", bytes: options.historyBytesMax, "ActorOptions.historyBytesMax"),
             Limit(
                 "Finished iterations kept per loop", options.retainedIterations,
                 "ActorOptions.retainedIterations"),

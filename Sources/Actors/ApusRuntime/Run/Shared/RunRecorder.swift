@@ -121,7 +121,7 @@ struct RunRecorder {
         let mayBeSkipped: Bool = shared.core.history.mayHaveSkipMarks
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         // Trim a full history only after the replay, which needs all of its entries.
-        let isFull = shared.core.history.entryCount >= host.options.historyMax
+        let isFull: Bool = shared.core.history.isFull(for: host.options)
         if isFull, shared.core.history.unvisitedEntryCount == 0 {
             try trimFullHistory(in: scope)
         }
@@ -174,19 +174,14 @@ struct RunRecorder {
     /// Removes finished iterations from a full history, and stalls the run if that is not enough.
     private func trimFullHistory(in scope: Node) throws(RunClosed) {
         guard !shared.core.history.isReplayOnly(scope) else { return }
-        let capacity = host.options.historyMax
-        let removed = shared.core.trimHistory(capacity: capacity)
+        let options: ActorOptions = host.options
+        let removed = shared.core.trimHistory(capacity: options.historyMax, bytesMax: options.historyBytesMax)
         host.addToCommit(removed.map(TurnOperation.deleteEntry))
-        guard shared.core.history.entryCount >= capacity else {
+        guard shared.core.history.isFull(for: options) else {
             try requireOpen(scope)
             return
         }
-        let hasCompensations = shared.core.history.lastRollback(under: .root) != nil
-        throw stall(
-            """
-            the history has reached the kind's limit of \(capacity) operations (historyMax); use a loop \
-            with small iterations or a paged forEach, or raise the limit
-            """ + (hasCompensations ? "; iterations with rollbacks are kept until a rollbackCheckpoint" : ""))
+        throw stall(shared.core.history.stallReason(fullFor: options, declared: host.kind.options))
     }
 
     /// Returns the error that ends an execution after a divergence. Also stalls the run, except for the first
