@@ -185,6 +185,7 @@ export function captionOf({ kind, status, children, entry, open, isWinner, capti
   if (kind === "branch") return isWinner ? "★ winner" : status === "cancelled" ? "cancelled branch" : "branch"
   if (kind === "rollback" && status === "ready") return "not started"
   if (entry?.startsChild) return "child run"
+  if (entry?.irreversible) return "irreversible step"
   if (kind === "checkpoint") return "earlier work is final"
   const winner = kind === "race" && children.find(child => child.isWinner)
   if (winner) return `race, won by ${winner.name}`

@@ -33,8 +33,10 @@ export function details(operation, now, begin) {
     rollbackState
       && h("p.notice", stateBadge(rollbackState), ` ${rollbackStates[rollbackState].meaning}`),
     failure && h("p.error", h("b", failure.type), `: ${messageOf(failure)}`),
-    entry.outcome === "unknown"
-      && h("p.notice", "The step was interrupted, so its effect may have happened."),
+    entry.outcome === "unknown" && h("p.notice", entry.irreversible && isLive
+      ? "The effect may have happened, and cannot be undone. Nothing before it is reversed until you or "
+        + "the step find out."
+      : "The step was interrupted, so its effect may have happened."),
     factList([
       ["Started", start && clock(start, now, { namesZone: true })],
       ["Wake time", entry.until && untilText(entry.until, now)],

@@ -294,3 +294,8 @@ test("the anchor of a graph is a visible operation, preferably the selected one"
   assert.equal(anchorOf(graph, area, ["fan/b7", "fan/b201"]), "fan/b201")
   assert.match(anchorOf(graph, area, ["fan"]), /^fan\/b20[23]/)
 })
+
+test("an irreversible step is captioned as such", () => {
+  const entries = history(`pay inDoubt step ${JSON.stringify({ irreversible: true })}`)
+  assert.equal(captionOf(buildTree(run("waiting"), entries).children[0]), "irreversible step")
+})
