@@ -130,7 +130,7 @@ struct ProductTests {
     }
 
     /// The script's reference run covers a single node.
-    @Test("W281 W282: a failing `onWake` and deferred or pruned rollbacks are reported after a failover")
+    @Test("W281 W282 W320: a failing `onWake`, owed rollbacks and a step in doubt outlast a failover")
     func lastingFailuresKeepInvariants() async throws {
         func line(_ failure: LastingFailure) throws -> Script.Line {
             try Script.Line(Causes.self, .lasting(failure), target: "a")
@@ -145,9 +145,11 @@ struct ProductTests {
             try line(.expectOwed(["card"], of: "a")),
             try Script.Line(Time.self, .advance(seconds: 120), target: ActorKeys.deployment),
             try line(.expectOwed([], of: "a")),
+            try line(.doubtTransfer),
             try line(.pruneRollback),
             try Script.Line(Crashes.self, .failOver(node: 0), target: ActorKeys.deployment),
             try line(.expectOwed(["(pruned)"], of: LastingFailure.pruningActor)),
+            try line(.settleTransfer),
         ]
         if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
     }

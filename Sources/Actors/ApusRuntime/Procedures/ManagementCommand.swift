@@ -114,7 +114,8 @@ struct ManagementCommand {
         let repetition = RepetitionCheck(steering: steering, request: request, actor: actor)
         return actor.run.commands(
             RunCommands.Request(
-                steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
+                steering: steering, parent: request.parent,
+                startsReversibleChild: request.startsReversibleChild, isFromRun: request.isStoredCall,
                 childEnding: request.childEnding, hasCode: !actor.lifecycle.isCommandOnly,
                 actions: RepeatedActions(kinds: actor.shard.kinds), claimActor: claimActor,
                 recordCommand: recordCommand,

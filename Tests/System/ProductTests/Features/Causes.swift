@@ -53,6 +53,11 @@ struct Causes: Feature {
             "\(actor.list(Self.name))")
     }
 
+    static func needsCurrentFormat(_ operation: Operation) -> Bool {
+        guard case .lasting(.doubtTransfer) = operation else { return false }
+        return true
+    }
+
     static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         if case .lasting(let failure) = operation { failure.runTurn(&turn) }
     }

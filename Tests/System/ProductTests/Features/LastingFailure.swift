@@ -3,8 +3,9 @@ import ApusCLI
 import ApusProtocol
 import ApusRuntime
 import Foundation
+import NIOHTTP1
 
-/// Failures that leave an actor parked or a rollback owed. `Causes` performs them.
+/// Failures that leave an actor parked, a rollback owed or a step in doubt. `Causes` performs them.
 enum LastingFailure: Codable {
     /// Runs a job whose fallback continues while the first attempt of a rollback asks for a long delay.
     case deferRollback
@@ -16,7 +17,12 @@ enum LastingFailure: Codable {
     /// Makes `onWake` throw for one second, and restarts the nodes during and after that second.
     case failWakeHook
     case repairWakeHook
+    /// Starts a run of its own whose irreversible step is in doubt, and cancels it with a rollback.
+    case doubtTransfer
+    /// Completes that step, which lets the cancellation take effect.
+    case settleTransfer
 
+    private static let payingActor: String = "payout"
     static let pruningActor: String = "subscription"
     private static let brokenUntil: String = "brokenUntil"
 
@@ -25,6 +31,13 @@ enum LastingFailure: Codable {
         case .deferRollback: try await actor.enqueue("jobs", Call(Causes.self, .lasting(self)).json)
         case .pruneRollback:
             try await actor.world.actor(Self.pruningActor).create(Causes.self, .lasting(self))
+        case .doubtTransfer:
+            try await actor.world.actor(Self.payingActor).create(Causes.self, .lasting(self))
+            try await actor.deployment.settle()
+            let response = try await actor.world.send(
+                .POST, "/v2/actors/subject/\(Self.payingActor)/cancel", #"{"rollback":true}"#)
+            try verify(response.didChange, "a cancellation waits for an irreversible step", "\(response)")
+        case .settleTransfer: try await Self.settleTransfer(beside: actor)
         case .expectOwed(let names, let key):
             let page = try await actor.world.get("/v2/actors/subject/\(key)/owed-rollbacks")
             let paths: [String] = (page.body["rollbacks"]?.array ?? []).compactMap { $0["operation"]?.string }
@@ -48,11 +61,22 @@ enum LastingFailure: Codable {
         }
     }
 
+    private static func settleTransfer(beside actor: TestActor) async throws {
+        let path: String = "/v2/actors/subject/\(payingActor)"
+        let response = try await actor.world.send(.POST, "\(path)/complete-step", "{}")
+        try verify(response.didChange, "a step in doubt can be completed", "\(response)")
+        try await actor.deployment.settle()
+        let payout = try await actor.world.get(path)
+        let isCancelled: Bool = payout.body["run"]?["status"]?.string == "cancelled"
+        let isDebited: Bool = payout.body["state"]?["lists"]?[payingActor]?.array?.count == 1
+        try verify(isCancelled && isDebited, "an irreversible step makes earlier work final", "\(payout)")
+    }
+
     func runTurn(_ turn: inout Turn<Subject>) {
         switch self {
         case .failWakeHook: turn.append(Int(Date(turn.now).timeIntervalSince1970) + 1, to: Self.brokenUntil)
         case .repairWakeHook: turn.state.lists[Self.brokenUntil] = nil
-        case .deferRollback, .pruneRollback, .expectOwed: break
+        case .deferRollback, .pruneRollback, .expectOwed, .doubtTransfer, .settleTransfer: break
         }
     }
 
@@ -65,8 +89,23 @@ enum LastingFailure: Codable {
         switch self {
         case .deferRollback: try await Self.payWithFallback(&workflow)
         case .pruneRollback: try await Self.failAfterLongLoop(&workflow)
-        case .expectOwed, .failWakeHook, .repairWakeHook: break
+        case .doubtTransfer: try await Self.payOut(&workflow)
+        case .expectOwed, .failWakeHook, .repairWakeHook, .settleTransfer: break
         }
+    }
+
+    private static func payOut(_ workflow: inout Workflow<Subject>) async throws {
+        try await workflow.turn("debit") {
+            $0.append(1, to: payingActor)
+        } rollback: {
+            $0.state.lists[payingActor] = nil
+        }
+        try await workflow.irreversible("transfer", input: 1, retry: .never) { (_, _) -> Void in
+            throw POSIXError(.ECONNRESET)
+        } lookUp: { _, _ in
+            false
+        }
+        try await workflow.sleep("dispute period", for: .days(14))
     }
 
     private static func payWithFallback(_ workflow: inout Workflow<Subject>) async throws {

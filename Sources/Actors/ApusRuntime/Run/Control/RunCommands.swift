@@ -31,6 +31,8 @@ struct RunCommands {
         var steering: Steering
         /// The parent run, if it sent the command.
         var parent: ParentLink?
+        /// Whether that parent starts this run with `rollback: true`.
+        var startsReversibleChild: Bool = false
         /// Whether another run sent the command.
         var isFromRun = false
         /// How the parent ends this run, if it does.
@@ -375,7 +377,7 @@ struct RunCommands {
             request.steering, at: host.address, alternatives: repetitions(withRollbackOf: plan, action))
         try claim()
         DeferredCancellation.set(nil, in: &shared.core)
-        if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
+        if let parent = request.parent { link(to: parent) }
         let command = PendingCommand(action, after: plan.awaitedIDs, options: repeatOptions)
         var change: RunChange = reset.failLeftoverRequests()
         if isPostponed {
@@ -387,6 +389,12 @@ struct RunCommands {
             replay("the run was \(outcome)", and: change, unlessPausedFor: pause)
         }
         return .recorded
+    }
+
+    private func link(to parent: ParentLink) {
+        shared.core.link(to: parent, isNew: false)
+        guard host.formatVersion.supports(.irreversibleSteps) else { return }
+        IrreversiblePlacement.setReversibleChild(request.startsReversibleChild, in: &shared.core)
     }
 
     private func pauseClause(isPostponed: Bool) -> String {
