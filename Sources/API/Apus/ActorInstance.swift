@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -67,8 +68,14 @@ package protocol ActorKindDefinition: Sendable {
     var actionsWithoutLateOutput: Set<String> { get }
     /// The actions that clients cannot call.
     var internalActions: Set<String> { get }
-    /// The queues to which clients cannot send. Only a sub-agent has one, and clients cannot create it.
+    /// The queues to which clients cannot send.
     var internalQueues: Set<String> { get }
+    /// Whether the kind works only for other actors, so that clients cannot create its actors.
+    var isSubAgent: Bool { get }
+    /// The members of `Schedules`, under their stored names and without meaningful due times.
+    var declaredSchedules: [Schedule] { get }
+    /// Throws if a member of `Schedules` is invalid.
+    func checkSchedules() throws(SetupError)
     /// Returns whether a call of an action may create an absent actor.
     func createsActor(calling action: String, input: [UInt8]) -> Bool
     /// The names of the streaming actions.
@@ -119,6 +126,7 @@ package protocol ActorKindDefinition: Sendable {
 
 package protocol QueueDeclaration: Sendable {
     var rules: QueueRules { get set }
+    var access: ActionAccess { get }
     var isCompletable: Bool { get }
     var bodyType: Any.Type { get }
     /// Fails with `actor.validation_error` if the body does not decode.
@@ -170,8 +178,9 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let internalActions: Set<String> = Set(
         DeclarationTable<Definition.Actions>.shared.members.filter { $0.declared.access == .internal }
             .map(\.name))
-    let internalQueues: Set<String> =
-        DeclarationTable<Definition.Queues>.shared.internalQueues(of: Definition.self)
+    let internalQueues: Set<String>
+    let isSubAgent: Bool
+    let declaredSchedules: [Schedule]
     private let selectivelyCreatingActions: [String: any SelectivelyCreatingAction] =
         DeclarationTable<Definition.Actions>.shared.members.reduce(into: [:]) { actions, member in
             actions[member.name] = member.declared as? any SelectivelyCreatingAction
@@ -228,6 +237,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
             queues[member.name] = queue
         }
         self.queues = queues
+        let subAgent = Definition.self as? any _SubAgentKind.Type
+        isSubAgent = subAgent != nil
+        internalQueues = Set(queues.filter { $1.access == .internal || $0 == subAgent?._promptQueue }.keys)
+        // `checkSchedules` reports an invalid declaration before the node starts.
+        declaredSchedules =
+            (try? DeclarationTable<Definition.Schedules>.shared.schedules(storedAs: names)) ?? []
         let events = DeclarationTable<Definition.Events>.shared.members
         self.events = Set(events.filter { !($0.declared is any SignalDeclaration) }.map(\.name))
         var retained: [String: Int] = [:]
@@ -243,6 +258,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
 
     func createsActor(calling action: String, input: [UInt8]) -> Bool {
         selectivelyCreatingActions[action]?.createsActor(input: input) ?? true
+    }
+
+    func checkSchedules() throws(SetupError) {
+        _ = try DeclarationTable<Definition.Schedules>.shared.schedules(storedAs: storedNames)
     }
 
     var takesInput: Bool { Definition.Input.self != NoInput.self }

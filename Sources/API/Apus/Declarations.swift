@@ -6,7 +6,7 @@ package final class Identity: Sendable {
     package init() {}
 }
 
-/// An action, queue, event, signal or search attribute in a `Declarations` group.
+/// An action, queue, event, signal, schedule or search attribute in a `Declarations` group.
 package protocol NamedDeclaration: Sendable {
     var identity: Identity { get }
     var explicitName: String? { get }
@@ -20,11 +20,11 @@ extension NamedDeclaration {
     package var access: ActionAccess { .public }
 }
 
-/// Specifies which callers may invoke an action or a query.
+/// Specifies which callers may invoke an action or a query, or send to a queue.
 public enum ActionAccess: Sendable {
-    /// Clients, schedules and other actors can call the action.
+    /// Clients, schedules and other actors have access.
     case `public`
-    /// Only schedules and other actors can call the action. Every client receives `access.forbidden`.
+    /// Only schedules, webhooks and actors have access. A client receives `access.forbidden`.
     case `internal`
 }
 
@@ -33,12 +33,14 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    package let access: ActionAccess
     package var rules: QueueRules
 
     /// Declares a queue.
     /// - Parameters:
     ///   - name: The queue's name. The default is the name of the property.
     ///   - formerly: The queue's name before a rename. Messages stay stored under it, and both names work.
+    ///   - access: Pass `.internal` to accept messages only from actors and the kind's webhooks.
     ///   - capacity: The number of waiting messages at which clients are rejected with `queue.full`.
     ///   - messageBytesMax: The maximum size of a message as JSON.
     ///   - attempts: The maximum number of deliveries. A message is redelivered if the code that handles it
@@ -50,11 +52,13 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ///   - retention: The maximum time that a message waits. An older message is dropped when the queue is
     ///     next used, and a waiting sender receives `queue.message_expired`. The default is no limit.
     public init(
-        name: String? = nil, formerly: String? = nil, capacity: Int = 1_000, messageBytesMax: Int = 64 << 10,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public, capacity: Int = 1_000,
+        messageBytesMax: Int = 64 << 10,
         attempts: Int = 1, visibility: Duration = .zero, deadLetter: String? = nil,
         retention: Duration? = nil
     ) {
         (explicitName, formerName) = (name, formerly)
+        self.access = access
         rules = QueueRules(
             capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax),
             attemptsMax: max(1, attempts),

@@ -26,6 +26,8 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype Actions: Declarations = NoDeclarations
     associatedtype Queues: Declarations = NoDeclarations
     associatedtype Events: Declarations = NoDeclarations
+    /// The repeating schedules that every actor of this kind has.
+    associatedtype Schedules: Declarations = NoDeclarations
     /// The indexed values by which clients and operators can find actors of this kind.
     associatedtype SearchAttributes: Declarations = NoDeclarations
     /// The result of `run`: nothing, or a `Codable` value of up to 256 KiB of JSON.
@@ -240,6 +242,10 @@ extension DurableActor {
     public typealias Query<Output: Codable & Sendable> = ActorQuery<Self, Output>
     /// An indexed value that is derived from the state. Declare it in `SearchAttributes`.
     public typealias SearchAttribute = ActorSearchAttribute<Self>
+    /// A schedule with a cron expression. Declare it in `Schedules`.
+    public typealias Cron = ActorCron<Self>
+    /// A schedule with an interval. Declare it in `Schedules`.
+    public typealias Every = ActorInterval<Self>
     /// A query that takes an input.
     public typealias QueryWithInput<Input: Codable & Sendable, Output: Codable & Sendable> =
         ActorQueryWithInput<
@@ -307,7 +313,7 @@ extension DurableState {
     public static var updatesInBackground: Bool { false }
 }
 
-/// A group of actions, queues or events. Each `let` property declares one member and provides its name.
+/// A group of actions, queues, events or schedules. Each `let` property declares and names one member.
 ///
 /// ```swift
 /// struct Queues: Declarations {

@@ -44,20 +44,10 @@ extension ActorAsyncAction: SelectivelyCreatingAction where Input: CreationDecid
     }
 }
 
-/// A library's message that some kinds accept only from other actors.
-package protocol RestrictedMessage {
-    static func isInternal(to kind: any DurableActor.Type) -> Bool
-}
-
-extension DeclarationTable {
-    /// Returns the names of the queues whose messages `kind` accepts only from other actors.
-    func internalQueues(of kind: any DurableActor.Type) -> Set<String> {
-        let restricted = members.filter { member in
-            let body = (member.declared as? any QueueDeclaration)?.bodyType as? any RestrictedMessage.Type
-            return body?.isInternal(to: kind) == true
-        }
-        return Set(restricted.map(\.name))
-    }
+/// Marks a kind as a sub-agent, whose actors clients cannot create. Conform to `SubAgent` instead.
+public protocol _SubAgentKind {
+    /// The name of the standard queue for prompts, which is internal in a sub-agent.
+    static var _promptQueue: String? { get }
 }
 
 /// Controls what happens when a workflow turn or commit exceeds the state or record size limit.

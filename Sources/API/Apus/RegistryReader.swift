@@ -17,6 +17,7 @@ package enum RegistryReader {
             try kind.checkEvolution()
             try checkDeadLetters(of: kind)
             try kind.checkSearchAttributes()
+            try kind.checkSchedules()
             try kind.retention.validate(kind: label)
             try InvalidAuthorize.check(definition, kind: label)
             if let event = kind.events.first(where: { $0.hasPrefix("@") }) {

@@ -57,7 +57,8 @@ extension Turn {
 
     /// Schedules an action to repeat at an interval of at least one second.
     ///
-    /// Setting an identical schedule again has no effect, so you can call this method in `onWake`.
+    /// Setting an identical schedule again has no effect. For a schedule that every actor of the kind needs,
+    /// declare an ``ActorInterval`` instead.
     /// - Parameters:
     ///   - interval: The time between firings, and before the first firing.
     ///   - name: The schedule's name, which replaces any schedule with that name. The default is the action's
@@ -99,7 +100,7 @@ extension Turn {
         }
     }
 
-    /// Cancels the schedule with this name, if there is one.
+    /// Cancels the schedule with this name, if there is one. The turn fails if the kind declares it.
     public mutating func cancelSchedule(_ name: String) {
         // Also cancel under the former name. Check renamed actions too, because a repeating schedule is named
         // after its action by default.

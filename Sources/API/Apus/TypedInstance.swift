@@ -96,7 +96,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     package func wake(now: Timestamp) throws -> TurnEffects {
         var effects: TurnEffects = try runTurn(now: now) { turn in try kind.definition.onWake(&turn) }.effects
-        effects.schedules = effects.schedules.map(\.declaredOnWake)
+        // A declaration takes over the schedule with its name.
+        effects.schedules = effects.schedules.filter { !kind.declaresSchedule($0.name) }.map(\.declaredOnWake)
         return effects
     }
 

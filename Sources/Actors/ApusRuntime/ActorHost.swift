@@ -217,6 +217,14 @@ package final class ActorHost: ActorService {
         // The token encodes the partition, so that `abandon` searches only that partition's requests.
         let token = RequestToken(rawValue: number * UInt64(ring.partitionCount) + UInt64(partition.rawValue))
         var (request, deadline) = (request, nil as UInt64?)
+        var isInternalCall: Bool = false
+        if case .callInternal(let call) = request.operation,
+            shard.store.formatVersion.supports(.internalCalls)
+        {
+            request.operation = .action(call.action, input: call.input)
+            request.createsAbsentActor = false
+            isInternalCall = true
+        }
         if let names = renames[request.target.kind.name] {
             request.operation = names.resolve(request.operation)
         }
@@ -227,6 +235,7 @@ package final class ActorHost: ActorService {
         }
         let work = ShardRequest(
             token: token, request: request, partition: partition, deadline: deadline, reply: reply)
+        work.isInternalCall = isInternalCall
         shard.executor.post { shard.handle(work) }
         return token
     }

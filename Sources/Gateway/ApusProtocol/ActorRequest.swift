@@ -44,6 +44,8 @@ package struct ActorRequest: Sendable {
         case awaitRun
         /// Performs an action or a query; creates the actor if it is absent.
         case action(String, input: Payload)
+        /// Performs an action for an operator, even if it is internal. Never creates the actor.
+        indirect case callInternal(InternalCall)
         /// Enqueues a message; creates the actor if it is absent.
         case send(queue: String, body: Payload, options: MessageOptions = MessageOptions())
         /// Enqueues a message and waits for its completion. If `timeoutMillis` is 0, the reply is `timedOut`

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Testing
 
@@ -10,6 +11,7 @@ import Testing
             "redeliver-corrected": .redeliver(queue: "jobs:failed", message: 7, json: Payload("1")),
             "pause-schedule": .pauseSchedule(name: "daily"), "run-schedule": .runSchedule(name: "daily"),
             "resume-schedule": .resumeSchedule(name: "daily"),
+            "run-missed-time": Steering(.init(.runMissedTime("daily", Timestamp(rawValue: 60_000_000)))),
         ]
         for (name, steering) in commands {
             #expect(steering.name == name)

@@ -177,6 +177,7 @@ package final class FakeActorService: ActorService {
         case .blob where address.key.parts == ["hold"]: return nil
         case .blob: return .failure(ActorError(.blobNotFound, "the actor has no blobs"))
         case .job: return .failure(.leaseLost)
+        case .callInternal(let call): return .success(.output(call.input))
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
         case .http: return .failure(ActorError(.routeNotFound, "the kind does not implement onRequest"))
         case .history, .read:

@@ -7,6 +7,7 @@ enum MisnamedGroups {
         "Actions": ["Action", "actions", "Query", "Queries"],
         "Queues": ["Queue", "queues", "Message", "Messages"],
         "Events": ["Event", "events"],
+        "Schedules": ["Schedule", "schedules", "Crons"],
         "SearchAttributes": ["SearchAttribute", "Attributes", "Indexes"],
     ]
 
@@ -15,6 +16,7 @@ enum MisnamedGroups {
         let groups: [(String, any Declarations.Type)] = [
             ("Actions", Definition.Actions.self), ("Queues", Definition.Queues.self),
             ("Events", Definition.Events.self), ("SearchAttributes", Definition.SearchAttributes.self),
+            ("Schedules", Definition.Schedules.self),
         ]
         let typeName = String(reflecting: type)
         let hasSymbols = !TypeMember.protocols(of: typeName).isEmpty

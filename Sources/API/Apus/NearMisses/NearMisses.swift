@@ -68,6 +68,7 @@ package enum NearMisses {
         found += declarations(in: Definition.Actions.self, "Actions")
         found += declarations(in: Definition.Queues.self, "Queues")
         found += declarations(in: Definition.Events.self, "Events")
+        found += declarations(in: Definition.Schedules.self, "Schedules")
         found += declarations(in: Definition.SearchAttributes.self, "SearchAttributes")
         found += stateSettings(of: Definition.State.self, members)
         if let shared = ValueLayout.mutableClass(in: Definition.State.self) {
@@ -223,7 +224,7 @@ package enum NearMisses {
     private static let declarationTypes: Set<String> = [
         "ActorAction", "ActorAsyncAction", "ActorQuery", "ActorQueryWithInput", "ActorStreamAction",
         "QueueOf",
-        "Event", "Signal", "ActorSearchAttribute",
+        "Event", "Signal", "ActorSearchAttribute", "ActorCron", "ActorInterval",
     ]
 
     private static func declarations<Group: Declarations>(in _: Group.Type, _ name: String) -> [NearMiss] {

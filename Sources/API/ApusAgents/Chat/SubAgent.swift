@@ -14,7 +14,12 @@ import Apus
 ///
 /// No client can create or prompt a sub-agent. Users approve its tool calls in the calling chat. Only
 /// operators can approve them in the sub-agent itself, unless it implements `mayDecide`.
-public protocol SubAgent: ChatAgent {}
+public protocol SubAgent: ChatAgent, _SubAgentKind {}
+
+extension SubAgent {
+    /// The name of ``ChatQueues/prompts``.
+    public static var _promptQueue: String? { try? DeclarationTable<Queues>.shared.name(\.chat.prompts) }
+}
 
 extension ChatAgent {
     static var isSubAgent: Bool { self is any SubAgent.Type }
@@ -27,10 +32,6 @@ extension ChatAgent {
         guard client != nil, isSubAgent else { return }
         throw ActorError(.forbidden, "only another actor can prompt a sub-agent; prompt its calling chat")
     }
-}
-
-extension Prompt: RestrictedMessage {
-    package static func isInternal(to kind: any DurableActor.Type) -> Bool { kind is any SubAgent.Type }
 }
 
 /// The context of a call of `mayDecide`.

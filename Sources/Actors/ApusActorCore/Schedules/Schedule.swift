@@ -26,7 +26,10 @@ public enum OverlappingTimes: UInt8, Codable, Sendable, CaseIterable {
 
 /// A scheduled action of an actor, either one-time or recurring.
 package struct Schedule: Hashable, Sendable {
-    package static let version: UInt8 = 1
+    /// The newest encoding version. It has the fields of version 1, and is written when `isDeclared` is true.
+    /// Versions 2 and 3 are unused.
+    package static let version: UInt8 = 4
+    package static let inputBytesMax: Int = 64 << 10
     /// The maximum UTF-8 length of a name.
     package static let nameBytesMax = 128
 
@@ -39,6 +42,8 @@ package struct Schedule: Hashable, Sendable {
     package var missedPolicy: MissedTimes
     package var overlap: OverlappingTimes
     package var nextDueTime: Timestamp
+    /// Whether the schedule comes from its kind's `Schedules`, and not from a turn.
+    package var isDeclared: Bool = false
 
     package init(
         name: String, action: String, input: [UInt8], rule: ScheduleRule, missed: MissedTimes = .once,
@@ -70,7 +75,7 @@ package struct Schedule: Hashable, Sendable {
     func hasSameDefinition(as other: Schedule) -> Bool {
         hasSameRule(as: other) && action == other.action && input == other.input
             && missedPolicy == other.missedPolicy
-            && overlap == other.overlap
+            && overlap == other.overlap && isDeclared == other.isDeclared
     }
 
     func hasSameRule(as other: Schedule) -> Bool {
@@ -81,7 +86,7 @@ package struct Schedule: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: input.count + 64)
+        var writer = ByteWriter(version: isDeclared ? Self.version : 1, capacity: input.count + 64)
         writer.string(name)
         writer.string(action)
         writer.blob(input)
@@ -92,8 +97,17 @@ package struct Schedule: Hashable, Sendable {
         return writer.bytes
     }
 
+<<<<<<< HEAD
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
         var reader = try ByteReader(versioned: bytes, "schedule", newest: Self.version)
+=======
+    static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
+        var reader = ByteReader(bytes)
+        let version: UInt8 = try reader.checkVersion(of: "schedule", newest: Self.version)
+        guard version == 1 || version == Self.version else {
+            throw .unknown(what: "schedule version", value: UInt64(version))
+        }
+>>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
         let name = try reader.string()
         let action = try reader.string()
         let input = try reader.blob()
@@ -104,9 +118,11 @@ package struct Schedule: Hashable, Sendable {
         else { throw .invalid("invalid policy for missed or overlapping firings") }
         let next = Timestamp(rawValue: try reader.varint())
         try reader.finish()
-        return Schedule(
+        var schedule = Schedule(
             name: name, action: action, input: input, rule: rule, missed: missed, overlap: overlap, next: next
         )
+        schedule.isDeclared = version == Self.version
+        return schedule
     }
 }
 

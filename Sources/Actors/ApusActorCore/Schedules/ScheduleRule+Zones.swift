@@ -48,7 +48,7 @@ extension ScheduleTable {
         var changes: [Change] = []
         let zoned = schedules.values.filter { $0.rule.timeZone != nil }
         for var schedule in zoned.sorted(by: { $0.name < $1.name }) {
-            let fired = firings.last { $0.schedule == schedule.name }?.dueTime
+            let fired = firings.filter { $0.schedule == schedule.name }.map(\.dueTime).max()
             let due = schedule.rule.correctedDueTime(schedule.nextDueTime, now: now, fired: fired)
             guard due != schedule.nextDueTime else { continue }
             schedule.nextDueTime = due

@@ -52,6 +52,14 @@ package enum ScheduleRule: Hashable, Sendable {
         }
     }
 
+    /// Returns the occurrence in the second that begins at `time`, because users omit fractions of a second.
+    package func occurrence(at time: Timestamp) -> Timestamp? {
+        guard time.rawValue > 0, let found = next(after: Timestamp(rawValue: time.rawValue - 1)) else {
+            return nil
+        }
+        return found < time + Self.intervalMin ? found : nil
+    }
+
     /// Returns the latest occurrence from `first` through `time`. `first` must be an occurrence.
     func last(through time: Timestamp, from first: Timestamp) -> Timestamp {
         switch self {

@@ -2,7 +2,7 @@ import ApusBase
 
 /// The facts about a schedule that its code does not declare, and that a new declaration therefore keeps.
 package struct ScheduleStatus: Hashable, Sendable {
-    /// The first encoding version. Schedules and firings, which share the item space, use the lower ones.
+    /// The first encoding version. Schedules and firings, which share the item space, use other ones.
     package static let version: UInt8 = 3
 
     package struct Pause: Hashable, Sendable {
@@ -67,7 +67,6 @@ package struct ScheduleStatuses: Sendable {
     package subscript(name: String) -> ScheduleStatus { statuses[Self.id(name)] ?? ScheduleStatus() }
 
     package var hasFailure: Bool { !failedIDs.isEmpty }
-    package var hasPause: Bool { statuses.values.contains { $0.pause != nil } }
 
     var failedFirings: [Firing] { failedIDs.compactMap { statuses[$0]?.lastFiring } }
 

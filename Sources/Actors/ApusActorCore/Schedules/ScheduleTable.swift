@@ -23,14 +23,16 @@ package struct ScheduleTable: Sendable {
     /// The schedules, keyed by storage identifier so that names are compared as bytes.
     package private(set) var schedules: [[UInt8]: Schedule] = [:]
     private var dueOrder: SortedSet<DueTime> = SortedSet()
-    private var firingList: FiringList = FiringList()
+    var firingList: FiringList = FiringList()
     package private(set) var statuses: ScheduleStatuses = ScheduleStatuses()
-    private var warnings: [ScheduleWarning] = []
+    var warnings: [ScheduleWarning] = []
     /// Whether the format version lets a new firing store its `keySeed`.
     package var storesKeySeeds: Bool = false
 
     /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
+    /// The names of the due declared schedules that the deployed code lacks.
+    var missingDeclarations: Set<String> = []
 
     /// Orders schedules by their next time, then by name.
     private struct DueTime: Comparable {
@@ -91,62 +93,11 @@ package struct ScheduleTable: Sendable {
         return [.delete(id: id)]
     }
 
-    private mutating func store(_ schedule: Schedule) {
+    mutating func store(_ schedule: Schedule) {
         let id = Self.id(schedule.name)
         let replaced = schedules.updateValue(schedule, forKey: id)
         if let replaced { dueOrder.remove(DueTime(time: replaced.nextDueTime, id: id)) }
         dueOrder.insert(DueTime(time: schedule.nextDueTime, id: id))
-    }
-
-    /// Preserves due times when `onWake` redeclares existing schedules, so that no firing is skipped.
-    ///
-    /// A schedule with an unchanged rule keeps its next due time. A replaced schedule that was due still
-    /// fires. During a pause, only a schedule with `missed: .all` does so, after the pause has ended.
-    /// - Parameter earlier: the schedules before `onWake`.
-    package mutating func preserveDueTimes(of earlier: [[UInt8]: Schedule], at now: Timestamp) -> [Change] {
-        var changes: [Change] = []
-        for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
-            guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
-            let keepsBacklog: Bool = old.missedPolicy == .all && declared.missedPolicy == .all
-            // A one-time schedule that replaces waiting work must not be skipped.
-            var replacesWaitingWork: Bool = old.isOneTime && old.overlap == .queue && declared.isOneTime
-            if declared.action == old.action, declared.hasSameRule(as: old) {
-                declared.rule = old.rule
-                declared.nextDueTime = old.nextDueTime
-            } else if old.nextDueTime <= now, keepsBacklog || !statuses.isPaused(old.name) {
-                store(old)
-                changes += queueDueFirings(of: old.name, at: now)
-                replacesWaitingWork = false
-            }
-            if replacesWaitingWork { declared.overlap = .queue }
-            store(declared)
-            changes.append(.put(id: Self.id(old.name), declared.encoded()))
-        }
-        return changes
-    }
-
-    /// Converts a schedule's overdue occurrences to stored firings that `processNextDue` runs later, so that
-    /// they survive the schedule's replacement.
-    private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
-        // `ScheduleStatuses.holds` needs a start after the pause and the due time, which can equal `now`.
-        let start: Timestamp = statuses.isPaused(name) ? now + .microseconds(1) : now
-        var changes: [Change] = []
-        var room: Int = Self.firingsMax - heldFirings(of: name).count
-        while let schedule = self[name], schedule.nextDueTime <= now {
-            guard room > 0 else {
-                warnings.append(.droppedTimes(schedule: name, from: schedule.nextDueTime))
-                break
-            }
-            room -= 1
-            switch takeDueTime(of: schedule, at: now) {
-            case .pass(let passed): changes += passed
-            case .fire(var firing, let advanced):
-                firing.startedAt = start
-                firingList.append(firing)
-                changes += advanced + markStarted(firing)
-            }
-        }
-        return changes
     }
 
     /// Returns the firings that wait for the end of their schedule's pause.
@@ -187,7 +138,7 @@ package struct ScheduleTable: Sendable {
             && runnableFirings(of: firing.schedule).contains(where: isAttempted)
     }
 
-    private func firstDue(at now: Timestamp) -> Schedule? {
+    func firstDue(at now: Timestamp) -> Schedule? {
         guard let next = earliest(where: mayFire), next.nextDueTime <= now else { return nil }
         return next
     }
@@ -199,9 +150,10 @@ package struct ScheduleTable: Sendable {
         return nil
     }
 
-    /// Returns false if the schedule is paused, or if the deployed code cannot run its action.
+    /// Returns false if the schedule is paused, or if the deployed code lacks it or cannot run its action.
     private func isEnabled(_ schedule: Schedule) -> Bool {
-        blockedInvocations[schedule.invocation] == nil && !statuses.isPaused(schedule.name)
+        if schedule.isDeclared, missingDeclarations.contains(schedule.name) { return false }
+        return blockedInvocations[schedule.invocation] == nil && !statuses.isPaused(schedule.name)
     }
 
     /// Returns whether the schedule is enabled, and does not wait for its previous firing.
@@ -259,7 +211,7 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Advances a due schedule. The caller adds the firing to the list.
-    private mutating func takeDueTime(of schedule: Schedule, at now: Timestamp) -> DueResult {
+    mutating func takeDueTime(of schedule: Schedule, at now: Timestamp) -> DueResult {
         var time = schedule.nextDueTime
         var following = schedule.rule.next(after: schedule.nextDueTime)
         if schedule.missedPolicy != .all, let second = following, second <= now {
@@ -423,14 +375,31 @@ package struct ScheduleTable: Sendable {
     /// - Returns: No changes if there is neither, or if an unfinished firing prevents another.
     package mutating func addFiring(of name: String, at now: Timestamp, keySeed: [UInt8]? = nil) -> [Change] {
         guard let call = repeatableFailure(of: name)?.invocation ?? self[name]?.invocation else { return [] }
-        let runningMax: Int = self[name]?.overlap == .allow ? Self.firingsMax : 1
-        let runningCount: Int = firingList.unfinished(of: name).count { !statuses.holds($0) }
-        guard runningCount < runningMax else { return [] }
+        guard admitsFiring(of: name) else { return [] }
         let firing = Firing(
             number: firingList.nextNumber, schedule: name, action: call.action, input: call.input,
             dueTime: now, startedAt: now, keyIncludesWorkID: true, keySeed: keySeed)
         firingList.append(firing)
         return markStarted(firing)
+    }
+
+    /// Stores a firing for a past time of a recurring schedule, with the key that it would have had then.
+    /// - Returns: No changes if an unfinished firing prevents another.
+    package mutating func addFiring(of name: String, for time: Timestamp, at now: Timestamp) -> [Change] {
+        guard let schedule = self[name], admitsFiring(of: name) else { return [] }
+        let unfinished: [Firing] = firingList.unfinished(of: name)
+        guard unfinished.count < Self.firingsMax, !unfinished.contains(where: { $0.dueTime == time }) else {
+            return []
+        }
+        var firing: Firing = makeFiring(of: schedule, dueAt: time, at: now)
+        firing.seedKey(after: [])
+        firingList.append(firing)
+        return markStarted(firing)
+    }
+
+    private func admitsFiring(of name: String) -> Bool {
+        let runningMax: Int = self[name]?.overlap == .allow ? Self.firingsMax : 1
+        return firingList.unfinished(of: name).count { !statuses.holds($0) } < runningMax
     }
 
     /// Returns a schedule's unfinished firings that this activation is not running, and that no pause holds.
@@ -447,7 +416,11 @@ package struct ScheduleTable: Sendable {
 
     /// The reason why the deployed code cannot run one of the pending invocations, or nil if none is blocked.
     package var blockedReason: String? {
-        blockedInvocations.isEmpty ? nil : pendingInvocations.compactMap { blockedInvocations[$0] }.min()
+        if let name = missingDeclarations.filter({ self[$0]?.isDeclared == true }).min() {
+            return "a schedule cannot fire: the code does not declare the schedule \"\(name)\""
+        }
+        guard !blockedInvocations.isEmpty else { return nil }
+        return pendingInvocations.compactMap { blockedInvocations[$0] }.min()
     }
 
     /// Returns the invocations that could fire next: the first interrupted firing and the earliest due
@@ -493,5 +466,9 @@ package struct ScheduleTable: Sendable {
         }
     }
 
+<<<<<<< HEAD
     package static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
+=======
+    static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
+>>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
 }

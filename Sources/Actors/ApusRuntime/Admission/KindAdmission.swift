@@ -18,7 +18,7 @@ struct KindAdmission {
                 throw .notFound(address)
             }
         }
-        if !kind.internalQueues.isEmpty, isClientRequest(to: address) {
+        if kind.isSubAgent, isClientRequest(to: address) {
             throw ActorError(
                 .forbidden, "\(address) does not exist, and only another actor can create a sub-agent")
         }
@@ -66,19 +66,22 @@ struct KindAdmission {
         return document
     }
 
-    /// Throws unless the caller of an internal action is another actor. Scheduled actions skip this check.
+    /// Throws unless the caller of an internal action is another actor, or uses `call-internal`. Scheduled
+    /// actions skip this check.
     func checkCaller(ofInternalAction name: String, _ request: ShardRequest) throws(ActorError) {
-        guard request.request.context == nil else {
+        guard request.request.context == nil || request.isInternalCall else {
             throw ActorError(
                 .forbidden, "action \"\(name)\" is internal; only schedules and other actors can call it")
         }
     }
 
-    /// Throws unless the sender of a message to an internal queue is another actor.
+    /// Throws unless the sender of a message to an internal queue is an actor or a webhook. No webhook may
+    /// prompt a sub-agent (A84).
     func checkSender(toInternalQueue name: String, _ request: ShardRequest) throws(ActorError) {
         guard request.request.context != nil else { return }
+        if request.request.isWebhookEvent, try !shard.kind(request.request.target).isSubAgent { return }
         throw ActorError(
-            .forbidden, "queue \"\(name)\" of a sub-agent is internal; only other actors can send to it")
+            .forbidden, "queue \"\(name)\" is internal; clients cannot send to it")
     }
 }
 

@@ -6,6 +6,7 @@ final class Walker {
     private unowned let partition: OwnedPartition
     let expiry: ExpirySweep
     private let schedules: ScheduleReview
+    let declarations: ScheduleBackfill
     private let attributes: AttributeBackfill
     private let states: StateUpdater
     /// The walk that has waited longest is first.
@@ -16,11 +17,13 @@ final class Walker {
         self.partition = partition
         expiry = ExpirySweep(partition)
         schedules = ScheduleReview(partition)
+        declarations = ScheduleBackfill(partition)
         attributes = AttributeBackfill(partition)
         states = StateUpdater(partition)
         walks = [
             Walk(expiry, in: partition), Walk(KeySweep(partition), in: partition),
             Walk(schedules, in: partition), Walk(attributes, in: partition), Walk(states, in: partition),
+            Walk(declarations, in: partition),
         ]
     }
 
@@ -35,12 +38,18 @@ final class Walker {
         expiry.start()
         states.requestScan()
         reviewSchedules()
+        backfillSchedules()
         backfillAttributes()
     }
 
     /// Reviews the schedules, unless that was done with the current rules of all time zones.
     func reviewSchedules() {
         schedules.requestScan()
+        armTimer()
+    }
+
+    func backfillSchedules() {
+        declarations.requestScan()
         armTimer()
     }
 

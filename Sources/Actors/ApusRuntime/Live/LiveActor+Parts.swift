@@ -167,6 +167,8 @@ extension LiveActor: QueueHost {
 }
 
 extension LiveActor: ScheduleHost {
+    func reviewExpiry() { if lifecycle.isActive { partition.walker.expiry.schedule(self) } }
+
     var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
 
     func hasOutcome(_ request: RequestIdentityID) -> Bool {
@@ -181,7 +183,7 @@ extension LiveActor: ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?, isDeclared: Bool,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         // `unsafe` is acceptable because the closure runs only on the shard.
@@ -192,6 +194,7 @@ extension LiveActor: ScheduleHost {
         ) { [self] result in shard.executor.perform { self.whenOutsideTurn { done(result) } } }
         work.scheduledAt = scheduledAt
         work.workID = workID
+        work.isDeclaredFiring = isDeclared
         work.begin(in: partition)
         return { [self] in
             whenOutsideTurn {

@@ -12,7 +12,8 @@ extension LiveActor {
         let mustWait = turnSite != nil || run.deferTurnIfReplaying()
         if mustWait { return slot.queue.putBack(request) }
         touch()
-        if request.request.operation.renewsRetention { parts.retention.markUsed(self) }
+        let isUse: Bool = request.request.operation.renewsRetention && !request.isDeclaredFiring
+        if isUse { parts.retention.markUsed(self) }
         if ResentRequests(actor: self).continueEarlierMessage(of: request) { return }
         if replyIfDuplicate(request) { return }
         do {

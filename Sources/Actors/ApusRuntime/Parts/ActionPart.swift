@@ -190,7 +190,7 @@ final class ActionPart: ActorPart, ActionOwner {
         }
         close(action, cancelling: cancelling)
         host.touch()
-        host.markUsedByAction()
+        if !action.isDeclaredFiring { host.markUsedByAction() }
         host.deadlinesChanged()
     }
 

@@ -37,6 +37,7 @@ final class RunningAction: @unchecked Sendable {
     /// When this action began, or else the outermost action whose nested calls have led to it.
     let outermostStart: Timestamp
     let scheduledAt: Timestamp?
+    let isDeclaredFiring: Bool
     private(set) var deadline: Timestamp
     private var originalDeadline: Timestamp
     /// The values of `HostSettings.pauseBaseline` and `PartHost.readWaitTime` at the start.
@@ -86,6 +87,7 @@ final class RunningAction: @unchecked Sendable {
         isIdempotent = httpRequest == nil && host.kind.idempotentActions.contains(name)
         outermostStart = identity?.startOfOutermostAction ?? host.now
         scheduledAt = request.scheduledAt
+        isDeclaredFiring = request.isDeclaredFiring
         requests = [request]
     }
 

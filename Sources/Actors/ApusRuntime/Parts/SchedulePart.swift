@@ -19,9 +19,11 @@ protocol ScheduleHost: TurnHost {
     /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?, isDeclared: Bool,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void
+    /// Schedules the actor's expiry, because frequent firings keep it from hibernating.
+    func reviewExpiry()
 }
 
 /// The scheduled actions of an actor (A50).
@@ -29,7 +31,6 @@ protocol ScheduleHost: TurnHost {
 /// Overdue schedules fire in order with the overdue events of the run (see `CatchUp`), so the actor calls
 /// `nextFiringTime` and `fireNext` instead of `deadline` and `timerFired`.
 final class SchedulePart: ActorPart {
-    static let inputBytesMax = 64 << 10
     /// The metadata key under which a firing receives an action's error that is hidden from clients.
     static let causeKey: String = "apus:cause"
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
@@ -51,6 +52,8 @@ final class SchedulePart: ActorPart {
 
     var wakeTime: Timestamp? { isEmpty ? nil : table.wakeTime }
 
+    var isFiringDeclaration: Bool { !isEmpty && table.isFiringDeclaration }
+
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage, keepsInputs: keepsInputs)
         hasReportedFailure = table.statuses.hasFailure
@@ -70,11 +73,16 @@ final class SchedulePart: ActorPart {
         var names: Set<[UInt8]> = []
         var changedNames: Set<String> = []
         for change in effects.schedules {
+            if host.kind.declaresSchedule(change.name) {
+                throw ActorError(
+                    .scheduleInvalid,
+                    "a turn cannot replace or cancel schedule \"\(change.name)\", which the kind declares")
+            }
             let isFirstChange: Bool = changedNames.insert(change.name).inserted
             guard case .set(let schedule, let input) = change else { continue }
             if let input, isFirstChange { try checkReplacement(byUnnamed: schedule, input, host) }
             try ActorError.checkSize(
-                schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
+                schedule.input.count, "the input of a scheduled action", limit: Schedule.inputBytesMax)
             do {
                 try table.checkCapacity(schedule, besides: names)
             } catch {
@@ -146,7 +154,7 @@ final class SchedulePart: ActorPart {
             case .droppedTimes(let name, let time):
                 host.logger.warning(
                     """
-                    onWake replaced schedule "\(name)" of \(host.address), which had more than \
+                    the code replaced schedule "\(name)" of \(host.address), which had more than \
                     \(ScheduleTable.firingsMax) missed times; those since \
                     \(time.rawValue.instant.text ?? "") will not fire
                     """)
@@ -213,6 +221,16 @@ final class SchedulePart: ActorPart {
         return turn
     }
 
+    /// Applies the kind's declared schedules, and returns the operations to record.
+    /// - Parameter start: The time after which a new schedule is first due.
+    func applyDeclarations(since start: Timestamp, _ host: any PartHost) -> [TurnOperation] {
+        let declarations: [Schedule] = host.kind.declaredSchedules
+        guard !declarations.isEmpty, host.admission.version.supports(.declaredSchedules) else { return [] }
+        adoptFormat(of: host)
+        defer { logWarnings(host) }
+        return table.apply(declarations, since: start, at: host.now).operations
+    }
+
     /// Returns the operations that store which schedules `onWake` declares. Call it before the next turn.
     func noteWakeHook(_ turn: RecordableTurn, _ host: any PartHost) -> [TurnOperation] {
         guard !isEmpty else { return [] }
@@ -239,12 +257,13 @@ final class SchedulePart: ActorPart {
     /// immediately.
     func isBusy(at time: Timestamp) -> Bool { postponedUntil.map { $0 >= time } ?? false }
 
-    /// Blocks due schedules whose actions the deployed code cannot run, stopping at the first that it can
+    /// Blocks due schedules that the deployed code lacks or cannot run, stopping at the first that it can
     /// run.
     /// - Returns: Whether any schedule is blocked.
     func blockUndeliverable(at time: Timestamp, _ host: any TurnHost) -> Bool {
         var isSettled = isEmpty
         while !exchange(&isSettled, with: true) {
+            if table.blockIfMissing(from: host.kind.declaredSchedules, at: time) { isSettled = false }
             for call in table.candidates(at: time) {
                 let work = PendingWork.action(call.action, input: call.input)
                 guard let problem = host.runUserCode(.value, { work.problem(in: host.kind) }) else {
@@ -272,6 +291,7 @@ final class SchedulePart: ActorPart {
         case .pass(let changes): host.record(changes.operations) {}
         case .fire(let firing, let changes):
             host.increment(\.firings)
+            if !isDeclared(firing) { host.markUsedByAction() }
             // A deploy can have made the action synchronous after an earlier attempt. Only a stored firing,
             // which does not advance its schedule, has one.
             let hasOutcome: () -> Bool = {
@@ -280,10 +300,14 @@ final class SchedulePart: ActorPart {
             if host.kind.asyncActions.contains(firing.action) || hasOutcome() {
                 begin(firing, changes.operations, host)
             } else {
+                let mayExpire: Bool = isDeclared(firing)
                 perform(firing, changes.operations, host)
+                if mayExpire { host.reviewExpiry() }
             }
         }
     }
+
+    private func isDeclared(_ firing: Firing) -> Bool { table[firing.schedule]?.isDeclared == true }
 
     private func adoptFormat(of host: any PartHost) {
         guard !table.storesKeySeeds else { return }
@@ -324,7 +348,9 @@ final class SchedulePart: ActorPart {
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
         let work: [UInt8]? = workID(of: firing, host)
-        let perform = host.prepareOwnRequest(request, scheduledAt: firing.dueTime, workID: work) {
+        let perform = host.prepareOwnRequest(
+            request, scheduledAt: firing.dueTime, workID: work, isDeclared: isDeclared(firing)
+        ) {
             self.handleResult(firing, $0, host)
         }
         host.record(advance + table.markStarted(firing).operations, perform)
@@ -369,6 +395,7 @@ final class SchedulePart: ActorPart {
             host.record(end(failed, .failed(Self.reason(for: error)), host)) {}
         }
         host.deadlinesChanged()
+        if isDeclared(firing) { host.reviewExpiry() }
     }
 
     private static func reason(for error: ActorError) -> String {
@@ -388,10 +415,20 @@ final class SchedulePart: ActorPart {
     // MARK: Retention
 
     static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
+<<<<<<< HEAD
         let table: ScheduleTable =
             try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storage, keepsInputs: false)
         let hasWork: Bool = table.wakeTime != nil || table.statuses.hasPause
         return hasWork ? ExpiryBlocker(.schedule) : nil
+=======
+        try actor.scheduleTable().preventsExpiry ? ExpiryBlocker(.schedule) : nil
+    }
+}
+
+extension DescribedActor {
+    func scheduleTable() throws -> ScheduleTable {
+        try liveActor?.parts.schedules.table ?? ScheduleTable(storedItems(.schedule))
+>>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
     }
 }
 

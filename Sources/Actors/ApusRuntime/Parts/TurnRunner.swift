@@ -79,7 +79,8 @@ struct TurnRunner {
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         host.turnWillBegin()
-        if place.isAction { host.markUsedByAction() }
+        // The request or the firing of any other action is itself marked as a use.
+        if place.isAction, !parts.schedules.isFiringDeclaration { host.markUsedByAction() }
         let database = parts.database.connection
         let before = host.instance.encodedState
         var change: [UInt8]?

@@ -32,6 +32,9 @@ struct Activation: ActorProcedure {
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
+        let declared: [TurnOperation] = parts.schedules.applyDeclarations(since: time, actor)
+        if !declared.isEmpty { parts.refreshTimes() }
+        bytes += declared.byteCount
         let mustAccept = mustAcceptMessagesOfCreation
         let (_, created) = try actor.turns.perform(
             .hook("onCreate"), in: trace, others: bytes, mayExceedOutboxLimit: mustAccept
@@ -55,7 +58,7 @@ struct Activation: ActorProcedure {
         try writeFirstRecord(at: time, replacing: tombstone, wake: .interrupted) {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
             operations += parts.traces.create(in: trace, actor) + checksums
-            operations += created.operations
+            operations += declared + created.operations
             operations += woken.operations + actor.addToOutbox(posts)
             operations += parts.schedules.noteWakeHook(woken, actor)
             // Store the response, so that a retry also reports that this client created the actor (A13).
@@ -256,10 +259,13 @@ struct Activation: ActorProcedure {
         }
         run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
+            applyDeclaredSchedules()
+            let earlier: ScheduleTable? = actor.replayCheck == nil ? nil : parts.schedules.table
             if let failure = performWakeHook() {
                 park(afterWakeHookThrew: failure, after: backoff)
                 return
             }
+            if let earlier { actor.compatibility.checkSchedules(beforeWakeHook: earlier) }
             actor.compatibility.reviewPendingWork()
             // These calls arrived while an earlier activation was parked.
             if partition.calls.hasSuspended(to: address) { partition.calls.resume(to: address) }

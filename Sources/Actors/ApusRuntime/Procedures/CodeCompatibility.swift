@@ -160,6 +160,36 @@ struct CodeCompatibility: ActorProcedure {
         }
     }
 
+    /// Reports to a replay check the repeating schedules that would not fire as the code states.
+    func checkSchedules(beforeWakeHook earlier: ScheduleTable) {
+        guard let check = actor.replayCheck else { return }
+        let kind: any ActorKindDefinition = actor.kind
+        let repeating: [Schedule] = parts.schedules.table.schedules.values.filter { !$0.isOneTime }
+        for schedule in repeating.sorted(by: { $0.name < $1.name }) {
+            let name: String = schedule.name
+            func report(_ reason: String, advice: String) {
+                check.report(DeployFinding(reason, .undecided(name), advice: advice))
+            }
+            if kind.declaresSchedule(name) { continue }
+            let twin: Schedule? = kind.declaredSchedules.first {
+                $0.action == schedule.action && $0.input == schedule.input
+            }
+            if schedule.isDeclared {
+                report(
+                    "the code no longer declares schedule \"\(name)\", which stalls the actor when it is due",
+                    advice: "run `apus schedules cancel` after the deploy, or list a rename in `formerNames`")
+            } else if let twin {
+                report(
+                    "schedule \"\(name)\" and the declared \"\(twin.name)\" would both call the same action",
+                    advice: "give the declaration the name \"\(name)\" to replace that schedule")
+            } else if earlier[name] == nil {
+                report(
+                    "`onWake` adds schedule \"\(name)\", which does not start while the actor is hibernated",
+                    advice: "declare it in `Schedules`")
+            }
+        }
+    }
+
     /// Reports to a replay check the values outside the state and the history that the code cannot read.
     private func checkPendingWork(_ check: ReplayFindings.Reporter) {
         let mailbox = parts.queues.mailbox

@@ -153,6 +153,14 @@ struct Deactivation: ActorProcedure {
 
     // MARK: Unloading without running hooks
 
+    /// Ends an activation that has loaded no user code.
+    func unloadIfCommandOnly() {
+        guard actor.lifecycle.isCommandOnly, actor.lifecycle.isActive else { return }
+        actor.lifecycle.unblockCode()
+        actor.lifecycle.leave()
+        partition.actors.unload(actor)
+    }
+
     /// Unloads the actor, and reactivates it immediately from its last record.
     func reload(_ departure: Lifecycle.Departure = .reload) {
         guard actor.lifecycle.isActive else { return }

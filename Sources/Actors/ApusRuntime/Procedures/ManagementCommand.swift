@@ -33,11 +33,7 @@ struct ManagementCommand {
     func perform(unless violation: SteeringOutcome? = nil) {
         if !steering.isPreview { actor.touch() }
         defer {
-            if actor.lifecycle.isCommandOnly, actor.lifecycle.isActive {
-                actor.lifecycle.unblockCode()
-                actor.lifecycle.leave()
-                actor.partition.actors.unload(actor)
-            }
+            actor.deactivation.unloadIfCommandOnly()
             actor.run.settle()
         }
         if actor.replyIfDuplicate(request) { return }
@@ -180,13 +176,11 @@ struct ManagementCommand {
             if !deferUntilApplied() { return .unchanged(detail: try restore.readImage(piece)) }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
-        case .cancelSchedule(let name): return schedule(name).cancel()
+        case .cancelSchedule(let name): return try schedule(name).cancel()
         case .pauseSchedule(let name): return try schedule(name).pause()
         case .resumeSchedule(let name): return try schedule(name).resume()
-        case .runSchedule(let name):
-            if let parking { throw ActorError.parked(actor.address, parking) }
-            if let unreadableError { throw unreadableError }
-            return try schedule(name).run()
+        case .runSchedule(let name): return try runnableSchedule(name).run()
+        case .runMissedTime(let name, let time): return try runnableSchedule(name).run(for: time)
         }
         return .recorded
     }
@@ -210,6 +204,12 @@ struct ManagementCommand {
 
     private func schedule(_ name: String) -> ScheduleCommands {
         ScheduleCommands(name: name, steering: steering, actor: actor, recordCommand: recordCommand)
+    }
+
+    private func runnableSchedule(_ name: String) throws -> ScheduleCommands {
+        if let parking { throw ActorError.parked(actor.address, parking) }
+        if let unreadableError { throw unreadableError }
+        return schedule(name)
     }
 
     /// If the actor is parked and another run sent the command, suspends the command until an operator
@@ -350,6 +350,7 @@ struct ManagementCommand {
         actor.lifecycle.unblockCode()
         actor.partition.actors.stalledRuns.remove(actor.id)
         actor.record(change)
+        actor.activation.applyDeclaredSchedules()
         actor.lifecycle.leave(actor.lifecycle.isCommandOnly ? nil : .release)
         actor.lifecycle.endCommandOnlyMode()
         actor.whenCommitted { actor.partition.actors.unload(actor) }

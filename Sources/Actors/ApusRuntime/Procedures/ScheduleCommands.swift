@@ -29,13 +29,27 @@ struct ScheduleCommands {
             ? "" : "; this fails its unfinished firing, and `apus runs recover` then ends the quarantine"
     }
 
-    /// Rejects a command for a schedule that does not exist, unless a filter has selected the actor.
-    private func reportAbsence() throws(ActorError) -> RunCommandResult {
-        guard steering.condition.filter != nil else { throw .validation(absence, field: "schedule") }
-        return .unchanged(detail: absence)
+    private func reportAbsence() throws(ActorError) -> RunCommandResult { try reject(absence) }
+
+    /// Rejects a command that does not apply to the actor, unless a filter has selected the actor.
+    private func reject(_ reason: String, field: String = "schedule") throws(ActorError) -> RunCommandResult {
+        guard steering.condition.filter != nil else { throw .validation(reason, field: field) }
+        return .unchanged(detail: reason)
     }
 
-    func cancel() -> RunCommandResult {
+    /// Ends only the firings that cannot run, because the declaration would restore the schedule.
+    private func cancelDeclared() throws(ActorError) -> RunCommandResult {
+        let reason: String = "the kind declares \(subject); pause it, or remove it from the code first"
+        var table: ScheduleTable = part.table
+        guard !table.endBlockedFirings(of: name).isEmpty else { return try reject(reason) }
+        let verb: String = steering.isPreview ? "would be" : "were"
+        let detail: String = "the firings that the code cannot run \(verb) failed; \(reason)"
+        if steering.isPreview { return .previewed(detail: detail) }
+        return record(part.update { $0.endBlockedFirings(of: name) }, detail, otherwise: reason)
+    }
+
+    func cancel() throws(ActorError) -> RunCommandResult {
+        if actor.kind.declaresSchedule(name) { return try cancelDeclared() }
         let verb: String = steering.isPreview ? "would be" : "was"
         var detail: String =
             hasEndedWithFailure
@@ -99,6 +113,63 @@ struct ScheduleCommands {
         let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now, keySeed: seed) }
         return record(operations, runDetail, otherwise: "a firing of \(subject) has not finished yet")
     }
+
+    /// Fires a past time of a recurring schedule.
+    func run(for requested: Timestamp) throws -> RunCommandResult {
+        guard let schedule = part.table[name] else { return try reportAbsence() }
+        guard !schedule.isOneTime, let time = schedule.rule.occurrence(at: requested) else {
+            let next: Timestamp? = schedule.isOneTime ? nil : schedule.rule.next(after: requested)
+            let hint: String = next.map { "; the next time after it is \(Self.text($0))" } ?? ""
+            return try reject("\(subject) does not repeat at \(Self.text(requested))\(hint)", field: "for")
+        }
+        let firing: String = "the firing of \(subject) for \(Self.text(time))"
+        guard time < schedule.nextDueTime, time <= actor.now else {
+            return try reject("\(firing) has not been missed, because it is still pending", field: "for")
+        }
+        if steering.condition.filter != nil, time.rawValue < actor.createdAt {
+            return .unchanged(detail: "the actor was created after \(Self.text(time))")
+        }
+        if !steering.options.contains(.repeatChanges), let result = try checkEarlierFiring(at: time, firing) {
+            return result
+        }
+        let now: Timestamp = actor.now
+        let operations: [TurnOperation] = part.update { $0.addFiring(of: name, for: time, at: now) }
+        let isPaused: Bool = part.table.statuses[name].pause != nil
+        let outlook: String =
+            isPaused ? "it starts when the schedule is resumed" : "`apus schedules show` lists its outcome"
+        return record(
+            operations, "\(firing) was queued; \(outlook)",
+            otherwise: "a firing of \(subject) has not finished yet")
+    }
+
+    /// Returns nil if no firing for a time has had an effect, and throws if one may have had some.
+    private func checkEarlierFiring(at time: Timestamp, _ subject: String) throws -> RunCommandResult? {
+        let recent: [Firing] = part.table.firings
+        var earlier: [Firing] = recent + [part.table.lastFiring(of: name)].compactMap { $0 }
+        earlier.removeAll { $0.schedule != name || $0.dueTime != time }
+        for firing in earlier {
+            guard case .completed = firing.outcome else { continue }
+            return .unchanged(detail: "\(subject) has already completed; pass --repeat to execute it again")
+        }
+        // Only the schedule's last firing, which is the last element, records whether it made a change.
+        if let failed = earlier.last(where: { $0.outcome != .skipped && $0.outcome != .running }),
+            failed.hasChanged ?? actor.kind.asyncActions.contains(failed.action)
+        {
+            throw ActorError.repeatRequired(subject, isCertain: failed.hasChanged != nil)
+        }
+        // A deleted firing began before the oldest ended one that remains.
+        guard recent.count >= ScheduleTable.firingsMax,
+            let oldest = recent.first(where: { $0.outcome != .running }), time <= oldest.startedAt
+        else { return nil }
+        throw ActorError(
+            .notRecoverable,
+            """
+            the actor's last \(ScheduleTable.firingsMax) firings do not show whether \(subject) has happened; \
+            check the action's effects, and pass --repeat to execute it
+            """)
+    }
+
+    private static func text(_ time: Timestamp) -> String { time.rawValue.instant.text ?? "\(time.rawValue)" }
 
     private var runDetail: String {
         var detail: String = "a firing of \(subject) was queued"

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusActorData
 import ApusBase
 import ApusStorage
@@ -18,7 +19,12 @@ extension DescribedActor {
         }
         let hasWaiters: Bool = partition.actors.slot(at: address)?.queue.hasWaiters == true
         if hasWaiters || liveActor?.turnSite != nil { return .request(at: now) }
-        return run.canExpire(wakingAt: wakeTime) ? nil : ExpiryBlocker(.timer)
+        if run.canExpire(wakingAt: wakeTime) { return nil }
+        // Only declared schedules remain at this point, and their timer does not prevent expiry.
+        guard let due = try scheduleTable().wakeTime, wakeTime == .at(due.rawValue) else {
+            return ExpiryBlocker(.timer)
+        }
+        return nil
     }
 
     /// When the actor would wake if it were hibernated.

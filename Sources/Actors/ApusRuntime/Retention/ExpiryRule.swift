@@ -14,6 +14,9 @@ struct ExpiryRule: Sendable {
 
     private var policy: RetentionPolicy { kind.retention }
 
+    /// Whether the lists lack actors that can expire. They omit a waiting run whose actor has a timer.
+    var hasUnlistedActors: Bool { policy.idle != nil && !kind.declaredSchedules.isEmpty }
+
     /// The lists of all actors that the policy can delete, each with the period that follows an entry's time.
     var lists: [(list: SweepList, period: Duration)] {
         RunRecord.expiringStatuses.compactMap { status in
@@ -34,10 +37,12 @@ struct ExpiryRule: Sendable {
         return (start + period).rawValue
     }
 
-    /// Returns a lower bound of a stored actor's expiry, or nil if the actor is in no `SweepList`.
+    /// Returns a lower bound of a stored actor's expiry, or nil if the actor is no candidate.
     /// - Parameter horizon: A result after this time may ignore the last use, which saves a read.
     func earliestExpiry(of actor: StoredActor, exactUntil horizon: UInt64) throws -> UInt64? {
-        guard let run = try actor.runRecord(), run.canExpire(wakingAt: WakeTime(stored: actor.wakeAt)),
+        var wake = WakeTime(stored: actor.wakeAt)
+        if hasUnlistedActors, case .at = wake { wake = .never }
+        guard let run = try actor.runRecord(), run.canExpire(wakingAt: wake),
             let earliest = endOfPeriod(createdAt: actor.createdAt, run: run, use: nil)
         else { return nil }
         guard earliest <= horizon else { return earliest }

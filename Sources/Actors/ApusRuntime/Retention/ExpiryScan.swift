@@ -26,8 +26,9 @@ struct ExpiryScan: ScanCursor {
 
     init(_ rules: [ExpiryRule], until horizon: UInt64) {
         self.horizon = horizon
-        sources = rules.reversed().flatMap { rule in
-            rule.lists.map { (rule, .list($0.list, period: $0.period, after: nil)) }
+        sources = rules.reversed().flatMap { rule -> [(rule: ExpiryRule, source: Source)] in
+            if rule.hasUnlistedActors { return [(rule, .allActors(after: nil))] }
+            return rule.lists.map { (rule, .list($0.list, period: $0.period, after: nil)) }
         }
     }
 

@@ -94,6 +94,8 @@ extension Shard {
         case .history, .read: try read(request, partition)
         case .awaitRun: try awaitRun(request, partition)
         case .subscribe: throw ActorError.internalError
+        // `ActorHost.submit` converts this operation to an action once the format version supports it.
+        case .callInternal: throw ActorError.upgradePending("this operation", needs: .internalCalls)
         case .readStream(let input):
             _ = try kind(address)
             try partition.streamReaders.add(request, input)

@@ -93,8 +93,7 @@ extension Shard {
         return try !store.items(from: [], limit: 1, of: stored.id, in: partition, space: space).isEmpty
     }
 
-    /// Whether the program declares a sub-agent, which is the only kind with an internal queue.
-    var hasSubAgentKind: Bool { kinds.values.contains { !$0.internalQueues.isEmpty } }
+    var hasSubAgentKind: Bool { kinds.values.contains { $0.isSubAgent } }
 }
 
 extension Steering {

@@ -25,6 +25,10 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var openSetIndex: Int?
     /// The due time of a scheduled action; nil for all other requests.
     var scheduledAt: Timestamp?
+    /// Whether this is the firing of a declared schedule, which does not count as a use of the actor.
+    var isDeclaredFiring: Bool = false
+    /// Whether an operator has made this call with `call-internal`.
+    var isInternalCall: Bool = false
     /// The parent run that starts or cancels the actor's run with this request.
     var parent: ParentLink?
     /// Whether that parent starts the run with `rollback: true`.

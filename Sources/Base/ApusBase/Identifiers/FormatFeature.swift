@@ -38,6 +38,12 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case singleAttempts
     /// A restart or a rewind that waits for rollbacks stores that it discards messages.
     case discardedMessages
+    /// A schedule stores that its kind declares it.
+    case declaredSchedules
+    /// The operation `run-missed-time`.
+    case missedTimeFirings
+    /// The operation `call-internal`.
+    case internalCalls
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

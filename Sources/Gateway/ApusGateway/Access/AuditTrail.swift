@@ -21,6 +21,8 @@ package final class AuditTrail: Sendable {
         var error: ActorError?
         /// The result text to log if `error` is `nil`.
         var outcome: String = "done"
+        /// The operator's reason for calling an internal action.
+        var reason: String?
 
         /// Sets the result text of a management command, which is `done` only if it has changed something.
         mutating func record(_ result: SteeringOutcome, isPreview: Bool) {
@@ -69,6 +71,7 @@ package final class AuditTrail: Sendable {
             $0.from = entry.clientAddress
             $0.command = entry.command
             $0.actor = entry.actor
+            $0.reason = entry.reason
             $0.result =
                 entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? entry.outcome
         }

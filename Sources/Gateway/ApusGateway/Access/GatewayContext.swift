@@ -65,13 +65,7 @@ final class GatewayContext: Sendable {
             }
             return requestMonitor.submit(request, mayReadActor: mayReadActor, reply: reply)
         }
-        var entry = AuditTrail.Entry(
-            caller: try access.authenticate(credentials).name ?? "", clientAddress: address(),
-            command: request.operation.definition.label,
-            actor: "\(request.target)")
-        if case .steer(let steering) = request.operation, !access.policy.requiresTokens {
-            entry.caller = steering.by.prefix(bytes: 512)
-        }
+        var entry: AuditTrail.Entry = try auditEntry(for: request, credentials, from: address())
         let caller: Caller
         do throws(ActorError) {
             caller = try access.admit(credentials, for: scope, at: request.target, verdict: verdict)
@@ -95,12 +89,32 @@ final class GatewayContext: Sendable {
             }
             var entry = asked
             if case .failure(let error) = result { entry.error = error }
-            if case .success(.output(let json)) = result, let outcome = SteeringOutcome(json) {
+            // The output of an internal call comes from the actor's code.
+            if entry.reason == nil, case .success(.output(let json)) = result,
+                let outcome = SteeringOutcome(json)
+            {
                 entry.record(outcome, isPreview: isPreview)
             }
             trail.add(entry)
             reply(result)
         }
+    }
+
+    private func auditEntry(
+        for request: ActorRequest, _ credentials: ClientAuth, from address: String
+    ) throws(ActorError) -> AuditTrail.Entry {
+        var entry = AuditTrail.Entry(
+            caller: try access.authenticate(credentials).name ?? "", clientAddress: address,
+            command: request.operation.definition.label,
+            actor: "\(request.target)")
+        if case .steer(let steering) = request.operation, !access.policy.requiresTokens {
+            entry.caller = steering.by.prefix(bytes: 512)
+        }
+        if case .callInternal(let call) = request.operation {
+            entry.command += " " + call.action.prefix(bytes: 128)
+            entry.reason = call.reason
+        }
+        return entry
     }
 
     private static func isPreview(_ request: ActorRequest) -> Bool {

@@ -28,6 +28,8 @@ package struct AuditDocument: WireDocument {
     package var from: String = ""
     package var command: String = ""
     package var actor: String?
+    /// The operator's reason for calling an internal action.
+    package var reason: String?
     package var result: String = ""
     package init() {}
 

@@ -133,6 +133,8 @@ package struct ScheduleDocument: WireDocument {
     package var next: Instant = .zero
     package var missed: String?
     package var overlap: String?
+    /// True if the schedule comes from the kind's `Schedules`.
+    package var declared: Bool?
     package var paused: Pause?
     /// The newest firing that completed or failed, without its result.
     package var last: ListFirings.Firing?

@@ -31,6 +31,8 @@ package enum ActorCommand: Hashable, Sendable {
     case pauseSchedule(String)
     case resumeSchedule(String)
     case runSchedule(String)
+    /// Fires a past time of a recurring schedule.
+    case runMissedTime(String, Timestamp)
 
     case park(reason: String)
     case release
@@ -67,6 +69,8 @@ package enum ActorCommand: Hashable, Sendable {
         case .pauseSchedule(let name): ("pause-schedule", ["schedule": name])
         case .resumeSchedule(let name): ("resume-schedule", ["schedule": name])
         case .runSchedule(let name): ("run-schedule", ["schedule": name])
+        case .runMissedTime(let name, let time):
+            ("run-missed-time", ["schedule": name, "for": time.rawValue.instant])
         case .park: ("park", [:])
         case .release: ("release", [:])
         case .keep: ("keep", [:])
@@ -84,7 +88,7 @@ package enum ActorCommand: Hashable, Sendable {
         case .cancel, .failStep, .completeStep, .resolveRollback, .cancelMessage, .purge, .discardUndelivered,
             .cancelSchedule:
             .preview
-        case .resendUndelivered, .runSchedule: .repeatChanges
+        case .resendUndelivered, .runSchedule, .runMissedTime: .repeatChanges
         case .pause, .resume, .retry, .pauseSchedule, .resumeSchedule, .park, .release, .keep, .unkeep,
             .readImage, .restore:
             []
@@ -114,7 +118,8 @@ package enum ActorCommand: Hashable, Sendable {
         case .redeliver: ActorFilter.going + ["paused"]
         case .release: ["parked", "quarantined"]
         case .resolveRollback, .cancelMessage, .purge, .resendUndelivered, .discardUndelivered,
-            .cancelSchedule, .pauseSchedule, .resumeSchedule, .runSchedule, .park, .keep, .unkeep, .readImage,
+            .cancelSchedule, .pauseSchedule, .resumeSchedule, .runSchedule, .runMissedTime, .park, .keep,
+            .unkeep, .readImage,
             .restore:
             []
         }

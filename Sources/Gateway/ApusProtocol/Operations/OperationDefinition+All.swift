@@ -10,7 +10,11 @@ extension OperationDefinition {
             ListMessages.definition, ListStreams.definition, ListOwedRollbacks.definition,
             ReadDeletionPlan.definition, ReadAdvice.definition, ExportRows.definition,
             ExportDatabaseChunk.definition,
+<<<<<<< HEAD
             ExportContents.definition, ListSchedules.definition,
+=======
+            ExportContents.definition, InternalCall.definition,
+>>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
         + BlobRequest.definitions + JobRequest.definitions
 
@@ -93,6 +97,7 @@ extension ActorRequest.Operation {
         case .destroy: .destroy
         case .delete: .delete
         case .action: .action
+        case .callInternal: InternalCall.definition
         case .send, .request: .send
         case .http: .request
         case .awaitRun: .awaitRun
@@ -117,6 +122,7 @@ extension ActorRequest.Operation {
             input
         case .delete(let condition): condition.deletionDocument
         case .read(let read): Payload(encoding: read)
+        case .callInternal(let call): call.document
         case .steer(let command): command.document
         case .database(let request): request.document
         case .blob(let request): request.document

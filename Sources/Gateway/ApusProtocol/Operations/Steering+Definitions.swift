@@ -105,6 +105,17 @@ extension Steering {
         define(
             "run-schedule", "Fire a schedule now", #"{"schedule":"daily"}"#, repetition: .needsIdentity
         ) { .runSchedule(try schedule($0)) },
+        // This is a separate operation, because an older node would ignore `for` and fire the present time.
+        define(
+            "run-missed-time", "Fire a schedule for a past time",
+            #"{"schedule":"daily","for":"2027-01-31T23:59:00Z"}"#, repetition: .needsIdentity,
+            since: .missedTimeFirings
+        ) { input in
+            let expected: String = "a time such as 2027-01-31T23:59:00Z"
+            let time: Instant? = try input.value("for", expected) { $0.string.flatMap { Instant($0) } }
+            guard let time else { throw ActorError.validation("for must be \(expected)", field: "for") }
+            return .runMissedTime(try schedule(input), Timestamp(rawValue: time.micros))
+        },
     ]
 
     package static let cancel: OperationDefinition = define(

@@ -35,6 +35,7 @@ struct AuditCommand: NodeCommand {
                     entry.from,
                     entry.command, entry.actor ?? "-", entry.result,
                 ].map(Phrases.oneLine))
+            if let reason = entry.reason { table.addNote("  reason: \(Phrases.oneLine(reason))", .yellow) }
         }
         Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
     }

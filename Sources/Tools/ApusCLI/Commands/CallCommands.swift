@@ -111,9 +111,26 @@ extension ActorsCommand {
             transform: JSONArgument.parse)
         var input: Payload?
 
+        @Flag(name: .customLong("internal"), help: "Call an internal action as an operator. Needs --reason.")
+        var isInternal: Bool = false
+
+        @Option(help: ArgumentHelp("The reason for --internal, for the audit log.", valueName: "text"))
+        var reason: String?
+
+        func validate() throws {
+            guard isInternal == (reason != nil) else {
+                throw ValidationError("pass --internal and --reason together")
+            }
+        }
+
         func run() async throws {
             if input == nil { call.warnOfUnusedInput() }
-            try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
+            if let reason {
+                let request = InternalCall(action: action, input: input ?? .null, reason: reason)
+                try await call.send(.POST, to: "/call-internal", body: request.document)
+            } else {
+                try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
+            }
         }
     }
 }

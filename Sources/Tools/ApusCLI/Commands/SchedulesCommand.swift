@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ArgumentParser
 
@@ -97,7 +98,7 @@ struct SchedulesCommand: AsyncParsableCommand {
 
     struct Run: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Fire a schedule now, or repeat a one-time schedule that failed.",
+            abstract: "Fire a schedule now or for a missed time, or repeat one that failed.",
             discussion: """
                 The schedule keeps its due time, and a paused schedule stays paused. After a failed \
                 firing, an asynchronous action gets that firing's idempotency key.
@@ -108,8 +109,24 @@ struct SchedulesCommand: AsyncParsableCommand {
         @OptionGroup var schedule: ScheduleName
         @OptionGroup var repetition: RepeatFlag
 
+        @Option(
+            name: .customLong("for"),
+            help: ArgumentHelp(
+                "Fire a missed time, such as 2027-01-31T23:59Z, with its own date and key.", valueName: "time"
+            ),
+            transform: Self.parseTime)
+        var missedTime: Timestamp?
+
+        private static func parseTime(_ text: String) throws -> Timestamp {
+            guard let time = Instant(text) else {
+                throw ValidationError("expected a time such as 2027-01-31T23:59Z")
+            }
+            return Timestamp(rawValue: time.micros)
+        }
+
         func run() async throws {
-            let command: Steering = .runSchedule(name: schedule.name)
+            var command: Steering = .runSchedule(name: schedule.name)
+            if let missedTime { command = Steering(.init(.runMissedTime(schedule.name, missedTime))) }
             try await confirmation.send(request: command.with(options: repetition.options), to: target)
         }
     }
@@ -117,7 +134,7 @@ struct SchedulesCommand: AsyncParsableCommand {
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Cancel a schedule of one actor, or of all matching actors.",
-            discussion: "A schedule that `onWake` declares returns at the next wake; pause it instead.")
+            discussion: "Pause a schedule instead while its kind declares it or `onWake` sets it.")
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation

@@ -19,6 +19,19 @@ struct ScheduleTableTests {
             next: Self.at(seconds))
     }
 
+    @Test("Only a declared schedule needs the newest encoding")
+    func declaredScheduleHasStableBytes() throws {
+        var schedule = Schedule(
+            name: "s", action: "a", input: [49], rule: .once(at: Timestamp(rawValue: 7)),
+            next: Timestamp(rawValue: 7))
+        let fields: [UInt8] = [1, 115, 1, 97, 1, 49, 1, 7, 1, 1, 7]
+        #expect(schedule.encoded() == [1] + fields)
+        schedule.isDeclared = true
+        #expect(schedule.encoded() == [4] + fields)
+        #expect(try Schedule.decode([4] + fields) == schedule)
+        #expect(throws: WireError.self) { try Schedule.decode([2] + fields) }
+    }
+
     /// An in-memory store from which the schedules can be reloaded.
     private struct ItemStore {
         private var items: [[UInt8]: [UInt8]] = [:]

@@ -95,6 +95,11 @@ struct AccessMatrixTests {
         ("POST", "/v2/actors/counter/a/pause-schedule", #"{"schedule":"daily"}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/resume-schedule", #"{"schedule":"daily"}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/run-schedule", #"{"schedule":"daily"}"#, ["operate"]),
+        (
+            "POST", "/v2/actors/counter/a/run-missed-time", #"{"schedule":"a","for":"2027-01-31"}"#,
+            ["operate"]
+        ),
+        ("POST", "/v2/actors/counter/a/call-internal", #"{"action":"a","reason":"repair"}"#, ["operate"]),
         ("GET", "/actors/attributes", nil, ["read", "operate"]),
         ("GET", "/api/openapi.json", nil, anyScope), ("GET", "/connect", nil, []),
         ("POST", "/backup/end", nil, ["cluster"]),
@@ -345,6 +350,21 @@ struct AccessMatrixTests {
             #expect(audit.contains(#""command":"tokens revoke shop","result":"done""#), "\(audit)")
             #expect(audit.contains(#""command":"cancel""#), "\(audit)")
             #expect(!audit.contains(token))
+        }
+    }
+
+    @Test("The audit log records the caller, the action and the reason of an internal call")
+    func internalCallIsAudited() async throws {
+        try await Self.withGateway { running, make in
+            let headers = [Self.bearer(try await make(#"{"may":"operate","name":"ada"}"#))]
+            let http = try await running.connect()
+            let body = #"{"action":"correct","input":{"changed":false,"detail":""},"reason":"ticket 812"}"#
+            _ = try await http.request("POST", "/v2/actors/counter/a/call-internal", body, headers: headers)
+            let audit: String = try await http.request("GET", "/audit", headers: headers).body
+            let members: [String] = [
+                #""by":"ada""#, #""command":"call-internal correct""#, #""reason":"ticket 812""#,
+            ]
+            #expect(members.allSatisfy { audit.contains($0) } && !audit.contains("unchanged"), "\(audit)")
         }
     }
 

@@ -178,6 +178,8 @@ extension FakeHost: QueueHost {
 }
 
 extension FakeHost: ActionHost, ScheduleHost {
+    func reviewExpiry() {}
+
     func hasOutcome(_ request: RequestIdentityID) -> Bool {
         parts.actions.outcomes.exists(for: request, self)
     }
@@ -190,7 +192,7 @@ extension FakeHost: ActionHost, ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?, isDeclared: Bool,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         { self.ownRequests.append((request, done)) }

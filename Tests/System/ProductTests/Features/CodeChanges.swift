@@ -56,7 +56,9 @@ struct CodeChanges: Feature {
             guard deployCount < Self.deploysMax, !couriers.isEmpty else { return }
             deployCount += 1
             try await dataChanges.prepare(world)
+            try await Cashbooks.create(world)
             try await deploy(style, world)
+            try await Cashbooks.verifyDeploy(world)
             try await dataChanges.verifyDeploy(world)
         case .finish:
             for (key, _) in couriers {

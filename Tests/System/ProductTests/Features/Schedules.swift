@@ -14,6 +14,8 @@ struct Schedules: Feature {
         /// Pauses or resumes an existing schedule, which `index` selects.
         case togglePause(index: Int)
         case runNow(index: Int)
+        /// Uses a kind with declared schedules.
+        case closeBooks
         /// The action that a schedule invokes. `count` exists only to give each firing a different input.
         case fire(count: Int)
     }
@@ -29,6 +31,11 @@ struct Schedules: Feature {
     private var pausedNames: Set<String> = []
     /// The due times that have fired, in microseconds.
     private var firedTimes: [Int] = []
+
+    static var closingOperations: [Operation] { [.closeBooks] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool {
+        if case .closeBooks = operation { true } else { false }
+    }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let name = dice.pick(["x", "y", "z"])
@@ -47,6 +54,9 @@ struct Schedules: Feature {
         switch operation {
         case .togglePause(let index), .runNow(let index):
             try await manage(operation, index: index, on: actor)
+            return
+        case .closeBooks:
+            if actor.key == Self.targets.first { try await Cashbooks.close(actor.world) }
             return
         // The model cannot predict whether the new declaration keeps an overdue time.
         case .declareAtWake where pausedNames.contains(Self.cronName): return
@@ -75,7 +85,7 @@ struct Schedules: Feature {
             pending[Self.cronName] = PendingSchedule(
                 dueMicros: (now / interval + 1) * interval, interval: interval)
         case .cancel(let name): pending[name] = nil
-        case .cancelAsOperator, .fire, .togglePause, .runNow: break
+        case .cancelAsOperator, .fire, .togglePause, .runNow, .closeBooks: break
         }
     }
 
@@ -132,7 +142,7 @@ struct Schedules: Feature {
         case .fire:
             let due = Int(turn.scheduledAt?.rawValue ?? 0)
             turn.append(due, to: name)
-        case .cancelAsOperator, .togglePause, .runNow: break
+        case .cancelAsOperator, .togglePause, .runNow, .closeBooks: break
         }
     }
 

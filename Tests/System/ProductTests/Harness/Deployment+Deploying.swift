@@ -15,6 +15,7 @@ struct ChangedProgram: Registry {
     let helpdesk = Helpdesk()
     let folder: ChangedDossier = ChangedDossier()
     let purse: Purse<Cents> = Purse()
+    let cashbook: Cashbook<ChangedCashbookSchedules> = Cashbook()
     let courier: Courier<CourierAttributes>
     let stepMiddleware: [any StepMiddleware] = [TenantMiddleware(), Causes.Transaction()]
 

@@ -17,6 +17,7 @@ struct Program: Registry {
     let dossier: Dossier = Dossier()
     let memo: Dossier = Dossier()
     let purse: Purse<Euros> = Purse()
+    let cashbook: Cashbook<CashbookSchedules> = Cashbook()
     let courier: Courier<NoDeclarations>
     let stepMiddleware: [any StepMiddleware] = [TenantMiddleware(), Causes.Transaction()]
 

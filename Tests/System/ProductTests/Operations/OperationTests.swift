@@ -7,12 +7,12 @@ import Testing
 @Suite("Every operation behaves the same on every path", .timeLimit(.minutes(5)))
 struct OperationTests {
     /// The error code that each of these operations is expected to return. Their examples fail because the
-    /// test provides no connection, parked actor, blob, task or job.
+    /// test provides no connection, parked actor, blob, task, job or missed time.
     private static let rejections: [String: String] = [
         "connect": "unsupported", "disconnect": "unsupported", "signal": "unsupported",
         "read-image": "not_restorable", "restore": "not_restorable", "blob-get": "not_found",
         "blob-read": "not_found", "work": "malformed", "job-start": "lost", "job-beat": "lost",
-        "job-finish": "lost", "job-blob": "lost",
+        "job-finish": "lost", "job-blob": "lost", "run-missed-time": "validation_error",
     ]
 
     @Test("HTTP and WebSocket agree on results, errors, scopes and duplicates, with and without forwarding")
@@ -83,8 +83,10 @@ struct OperationTests {
     /// Returns variants of the example, each with one member set to a value of the wrong type.
     private static func invalidInputs(like example: Payload, isInURL: Bool) -> [Payload] {
         guard let members = example.members else { return example == .null ? [] : [Payload("[]")] }
-        // Only a retrying step gives `result` a type.
-        let typed: [String] = members.keys.sorted().filter { $0 != "result" }
+        // Only a retrying step gives `result` a type, and only an action its `input`.
+        let typed: [String] = members.keys.sorted().filter {
+            $0 != "result" && !($0 == "input" && members["action"] != nil)
+        }
         return typed.filter { !isInURL || members[$0]?.string == nil }.map { name in
             .object(example.members(members.keys.filter { $0 != name }) + [name: [[0]]])
         }

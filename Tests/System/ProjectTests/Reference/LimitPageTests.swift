@@ -143,7 +143,7 @@ struct LimitPageTests {
         [
             Limit("Schedules per actor", ScheduleTable.schedulesMax),
             Limit("Schedule name", bytes: Schedule.nameBytesMax),
-            Limit("Input of a scheduled action", bytes: SchedulePart.inputBytesMax),
+            Limit("Input of a scheduled action", bytes: Schedule.inputBytesMax),
             Limit("Shortest interval", ScheduleRule.intervalMin),
             Limit("Failed one-time schedules kept per actor", ScheduleTable.endedFailuresMax),
             Limit("Past firings kept per actor", ScheduleTable.firingsMax),

@@ -1,0 +1,126 @@
+import Apus
+import ApusActorCore
+import ApusActorData
+import ApusBase
+import ApusStorage
+import ApusWorkflowCore
+
+/// Applies new and changed declared schedules to a partition's existing actors.
+///
+/// An outdated hibernated actor is loaded without its code, as for a management command, so no hook or
+/// migration runs. The backfill stores no progress: each owner compares the stored schedules with its code.
+final class ScheduleBackfill: BackgroundTask {
+    struct Cursor: ScanCursor {
+        let store: any HostStore
+        let partition: PartitionID
+        /// The outdated actors in memory, which the state store may lack.
+        var loaded: [ActorID]
+        /// A stack of the remaining kinds, each with the last actor that was read.
+        var kinds: [(kind: any ActorKindDefinition, last: ActorAddress?)]
+
+        var isFinished: Bool { loaded.isEmpty && kinds.isEmpty }
+
+        mutating func readPage(into page: inout [ActorID]) throws {
+            while page.count < actorsPerPage, let id = loaded.popLast() { page.append(id) }
+            guard page.isEmpty, let (kind, last) = kinds.popLast() else { return }
+            let actors: [StoredActor] = try store.actorHeaders(
+                in: partition, kind: kind.name, limit: actorsPerPage, after: last)
+            if actors.count == actorsPerPage { kinds.append((kind, actors.last?.address)) }
+            // The visit repeats a failed read, and reports the error.
+            page = actors.filter { (try? isOutdated($0, kind)) ?? true }.map(\.id)
+        }
+
+        private func isOutdated(_ actor: StoredActor, _ kind: any ActorKindDefinition) throws -> Bool {
+            guard !actor.isTombstone, try actor.runRecord()?.acceptsSchedules != false else { return false }
+            var table: ScheduleTable = try store.schedules(of: actor.id, in: partition)
+            table.renameActions(kind.storedNames.action)
+            return table.isOutdated(by: kind.declaredSchedules)
+        }
+    }
+
+    static let purpose: String = "apply the declared schedules in"
+    private static let actorsPerPage: Int = 64
+    private static let retryDelay: Duration = .seconds(1)
+
+    private unowned let partition: OwnedPartition
+    private let shard: Shard
+    /// When this owner began to apply its declarations. A new schedule starts then for all existing actors,
+    /// so that an actor misses no time while it waits for the scan.
+    private(set) var startTime: Timestamp?
+    var nextScan: UInt64?
+
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
+
+    private var kinds: [any ActorKindDefinition] {
+        shard.kinds.values.filter { !$0.declaredSchedules.isEmpty }.sorted { $0.name < $1.name }
+    }
+
+    func requestScan() {
+        guard startTime == nil, shard.settings.replayCheck == nil, !kinds.isEmpty else { return }
+        guard shard.store.formatVersion.supports(.declaredSchedules) else {
+            let version: FormatVersion = FormatFeature.declaredSchedules.firstVersion
+            shard.upgradeWaitlist.add(until: version) { [weak partition] in
+                if let partition, !partition.hasEnded { partition.walker.backfillSchedules() }
+            }
+            return
+        }
+        startTime = partition.now(shard.reading)
+        if partition.position > .zero { nextScan = 0 }
+    }
+
+    func begin() -> Cursor? {
+        nextScan = nil
+        let loaded: [LiveActor] = partition.actors.sortedActors.filter {
+            $0.parts.schedules.table.isOutdated(by: $0.kind.declaredSchedules)
+        }
+        return Cursor(
+            store: shard.store, partition: partition.id, loaded: loaded.map(\.id),
+            kinds: kinds.map { ($0, nil) })
+    }
+
+    func access(for id: ActorID) -> ActorAccess? { partition.actors[id] == nil ? .loads(id) : .changes(id) }
+
+    func visit(_ id: ActorID) throws {
+        if let actor = partition.actors[id] {
+            if actor.lifecycle.isActive, actor.turnSite == nil, !actor.parts.awaitsRestore {
+                actor.activation.applyDeclaredSchedules()
+            } else {
+                // The actor was loaded during the prefetch.
+                scheduleScan(by: (shard.reading.wall + Self.retryDelay).rawValue)
+            }
+            return
+        }
+        guard let stored = try shard.store.actor(id, in: partition.id), !stored.isTombstone,
+            partition.actors.occupant(of: stored.address) == nil,
+            try stored.runRecord()?.acceptsSchedules != false
+        else { return }
+        let parking = Parking(
+            cause: .byHand, reason: "its schedules are being updated",
+            since: partition.now(shard.reading).rawValue)
+        let actor: LiveActor = try partition.actors.activate(stored, parkedAs: parking)
+        actor.activation.applyDeclaredSchedules()
+        actor.deactivation.unloadIfCommandOnly()
+    }
+}
+
+extension RunRecord {
+    /// A parked actor may be partly restored, so it receives its declared schedules when it is released.
+    fileprivate var acceptsSchedules: Bool { parking == nil && !isBeingDestroyed }
+}
+
+extension Activation {
+    /// Records the kind's new and changed declared schedules.
+    func applyDeclaredSchedules() {
+        guard actor.run.record.acceptsSchedules else { return }
+        let start: Timestamp = actor.partition.walker.declarations.startTime ?? actor.now
+        let operations: [TurnOperation] = actor.parts.schedules.applyDeclarations(
+            since: max(start, Timestamp(rawValue: actor.createdAt)), actor)
+        guard !operations.isEmpty else { return }
+        actor.parts.refreshTimes()
+        actor.record(operations) {}
+        actor.armTimer()
+    }
+}
