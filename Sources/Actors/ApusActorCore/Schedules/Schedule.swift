@@ -97,17 +97,12 @@ package struct Schedule: Hashable, Sendable {
         return writer.bytes
     }
 
-<<<<<<< HEAD
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
-        var reader = try ByteReader(versioned: bytes, "schedule", newest: Self.version)
-=======
-    static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
         var reader = ByteReader(bytes)
         let version: UInt8 = try reader.checkVersion(of: "schedule", newest: Self.version)
         guard version == 1 || version == Self.version else {
             throw .unknown(what: "schedule version", value: UInt64(version))
         }
->>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
         let name = try reader.string()
         let action = try reader.string()
         let input = try reader.blob()

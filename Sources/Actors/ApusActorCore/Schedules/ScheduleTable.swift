@@ -466,9 +466,5 @@ package struct ScheduleTable: Sendable {
         }
     }
 
-<<<<<<< HEAD
     package static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
-=======
-    static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
->>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
 }

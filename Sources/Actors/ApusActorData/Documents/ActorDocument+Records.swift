@@ -29,22 +29,7 @@ extension ActorDocument {
         run = record.map { RunDocument($0, parking, next: next) }
         (parent, callers) = (record?.links.parent, record?.links.callers.nonEmpty)
         let sorted = table.schedules.values.sorted { ($0.nextDueTime, $0.name) < ($1.nextDueTime, $1.name) }
-<<<<<<< HEAD
         schedules = sorted.nonEmpty?.map { ScheduleDocument($0, in: table) }
-=======
-        schedules = sorted.nonEmpty?.map { schedule in
-            ScheduleDocument {
-                ($0.name, $0.action, $0.input) = (schedule.name, schedule.action, .encoded(schedule.input))
-                ($0.comes, $0.timeZone) = (schedule.rule.description, schedule.rule.timeZone)
-                ($0.missed, $0.overlap) = ("\(schedule.missedPolicy)", "\(schedule.overlap)")
-                $0.declared = schedule.isDeclared ? true : nil
-                $0.next = schedule.nextDueTime.rawValue.instant
-                $0.paused = table.statuses[schedule.name].pause?.document
-                $0.last = table.lastFiring(of: schedule.name)?.document
-                $0.last?.value = nil
-            }
-        }
->>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
         if table.statuses.hasFailure { failedSchedules = table.endedFailures.nonEmpty?.map(\.document) }
     }
 }
@@ -58,6 +43,7 @@ extension ScheduleDocument {
         comes = schedule.rule.description
         timeZone = schedule.rule.timeZone
         missed = "\(schedule.missedPolicy)"
+        declared = schedule.isDeclared ? true : nil
         overlap = "\(schedule.overlap)"
         next = schedule.nextDueTime.rawValue.instant
         paused = table.statuses[schedule.name].pause?.document

@@ -32,7 +32,13 @@ final class ScheduleBackfill: BackgroundTask {
 
         private func isOutdated(_ actor: StoredActor, _ kind: any ActorKindDefinition) throws -> Bool {
             guard !actor.isTombstone, try actor.runRecord()?.acceptsSchedules != false else { return false }
-            var table: ScheduleTable = try store.schedules(of: actor.id, in: partition)
+            var table = ScheduleTable()
+            for id in kind.declaredSchedules.map({ ScheduleTable.id($0.name) }) {
+                guard let item = try store.item(id, of: actor.id, in: partition, space: .schedule) else {
+                    return true
+                }
+                try table.restore(id: id, value: item)
+            }
             table.renameActions(kind.storedNames.action)
             return table.isOutdated(by: kind.declaredSchedules)
         }

@@ -225,7 +225,8 @@ final class SchedulePart: ActorPart {
     /// - Parameter start: The time after which a new schedule is first due.
     func applyDeclarations(since start: Timestamp, _ host: any PartHost) -> [TurnOperation] {
         let declarations: [Schedule] = host.kind.declaredSchedules
-        guard !declarations.isEmpty, host.admission.version.supports(.declaredSchedules) else { return [] }
+        guard !declarations.isEmpty, keepsInputs else { return [] }
+        guard host.admission.version.supports(.declaredSchedules) else { return [] }
         adoptFormat(of: host)
         defer { logWarnings(host) }
         return table.apply(declarations, since: start, at: host.now).operations
@@ -415,20 +416,13 @@ final class SchedulePart: ActorPart {
     // MARK: Retention
 
     static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
-<<<<<<< HEAD
-        let table: ScheduleTable =
-            try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storage, keepsInputs: false)
-        let hasWork: Bool = table.wakeTime != nil || table.statuses.hasPause
-        return hasWork ? ExpiryBlocker(.schedule) : nil
-=======
         try actor.scheduleTable().preventsExpiry ? ExpiryBlocker(.schedule) : nil
     }
 }
 
 extension DescribedActor {
     func scheduleTable() throws -> ScheduleTable {
-        try liveActor?.parts.schedules.table ?? ScheduleTable(storedItems(.schedule))
->>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
+        try liveActor?.parts.schedules.table ?? ScheduleTable(storage, keepsInputs: false)
     }
 }
 

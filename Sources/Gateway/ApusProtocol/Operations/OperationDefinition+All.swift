@@ -10,11 +10,7 @@ extension OperationDefinition {
             ListMessages.definition, ListStreams.definition, ListOwedRollbacks.definition,
             ReadDeletionPlan.definition, ReadAdvice.definition, ExportRows.definition,
             ExportDatabaseChunk.definition,
-<<<<<<< HEAD
-            ExportContents.definition, ListSchedules.definition,
-=======
-            ExportContents.definition, InternalCall.definition,
->>>>>>> 70738c62b (Add declared schedules, internal queues and internal calls)
+            ExportContents.definition, ListSchedules.definition, InternalCall.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
         + BlobRequest.definitions + JobRequest.definitions
 
