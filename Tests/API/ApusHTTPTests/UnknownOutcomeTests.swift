@@ -17,10 +17,19 @@ private struct Transfer: DurableActor {
 
     var url: String = ""
     var isReversible: Bool = false
+    var isIrreversible: Bool = false
     var body: Body = { _ in }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let retry = RetryPolicy(retries: nil, initial: .hours(1), factor: 1, cap: .hours(1))
+        if isIrreversible {
+            try await workflow.irreversible("pay", input: url, retry: retry) { [body] url, _ in
+                try await body(url)
+            } lookUp: { url, _ in
+                try await HTTP.post(url + "/search").status == 200
+            }
+            return
+        }
         guard isReversible else {
             try await workflow.step("pay", retry: retry) { [url, body] in try await body(url) }
             return
@@ -62,7 +71,8 @@ struct UnknownOutcomeTests {
 
     /// Returns the run's status after `hours`, or `inDoubt`, and the requests that the bank has received.
     private func pay(
-        _ statuses: [Int], hours: Int = 5, isReversible: Bool = false, body: @escaping Transfer.Body = post,
+        _ statuses: [Int], hours: Int = 5, isReversible: Bool = false, isIrreversible: Bool = false,
+        body: @escaping Transfer.Body = post,
         then next: (TestNode<Transfers>) async throws -> Void = { _ in }
     ) async throws -> (status: String, requests: [StubRequest]) {
         let bank = Bank(statuses)
@@ -70,7 +80,8 @@ struct UnknownOutcomeTests {
         let requests = try await withServer {
             try await bank.respond(to: $1)
         } _: { server in
-            let transfer = Transfer(url: server.url, isReversible: isReversible, body: body)
+            let transfer = Transfer(
+                url: server.url, isReversible: isReversible, isIrreversible: isIrreversible, body: body)
             let node = try await TestNode(Transfers(transfer: transfer), timeout: .seconds(120))
             try await node.client.transfer("a").create()
             try await node.advance(by: .hours(hours) + .minutes(1))
@@ -81,6 +92,19 @@ struct UnknownOutcomeTests {
             await node.stop()
         }
         return (status, requests)
+    }
+
+    /// The search responds with 200 if it finds the payment, and otherwise with 204.
+    @Test(
+        "An irreversible step fails only after a rejection, and otherwise looks its request up without the key",
+        arguments: [
+            ([402], "failed"), ([Bank.reshaped, 200], "completed"), ([503, 402, 404, 200], "completed"),
+            ([Bank.lost, 401, 402, 204], "inDoubt"),
+        ])
+    func irreversibleStepFindsOut(statuses: [Int], expected: String) async throws {
+        let (status, requests) = try await pay(statuses, isIrreversible: true)
+        #expect(status == expected && requests.count == statuses.count)
+        #expect(requests.allSatisfy { ($0.headers["idempotency-key"] == nil) == ($0.target == "/search") })
     }
 
     @Test(
