@@ -47,6 +47,7 @@ public struct RogueRegistry: Registry {
     public let rogue: Rogue
     public let bystander: Bystander
     public let hazard = Hazard()
+    public let hoarder: Hoarder = Hoarder()
     public let lookup: Lookup = Lookup()
     public let poison = Poison()
     public let gatekeeper = Gatekeeper()

@@ -88,6 +88,26 @@ struct DeduplicationPartTests {
         #expect(next.records.isEmpty)
     }
 
+    @Test("A200: large replies of keys and sessions leave memory, and a duplicate still receives them")
+    func largeRepliesLeaveMemory() throws {
+        let session = SessionID(high: 1, low: 2)
+        let requests: [RequestIdentityID] = [
+            .key("k"), .session(session, sequence: 1), .session(session, sequence: 2),
+        ]
+        let outcome: DeduplicationCore.Outcome = .reply([UInt8](repeating: 7, count: 1 << 20))
+        let part: DeduplicationPart = host.parts.deduplication
+        for request in requests { host.record(part.storeOutcome(request, outcome, host)) {} }
+        host.commit()
+        host.runRound()
+        #expect(part.loadedKeyCount == 0)
+        for host in [host, try host.reactivated()] {
+            for request in requests {
+                #expect(try host.parts.deduplication.lookUp(request, host) == .known(outcome))
+            }
+            #expect(try host.parts.deduplication.lookUp(.session(session, sequence: 3), host) == .new)
+        }
+    }
+
     /// Makes a stored key unreadable.
     private func damage(key: String) {
         host.record([.put(.deduplication, id: RequestIdentityID.key(key).encoded, [0xFF])]) {}
