@@ -12,6 +12,9 @@
 static const unsigned char index_html[] = {
 #embed "pages/index.html"
 };
+static const unsigned char acceptance_js[] = {
+#embed "pages/inspector/acceptance.js"
+};
 static const unsigned char activity_js[] = {
 #embed "pages/inspector/activity.js"
 };
@@ -363,6 +366,7 @@ static const unsigned char work_periods_js[] = {
 
 static const struct apus_page pages[] = {
     PAGE("/", HTML, index_html),
+    PAGE("/inspector/acceptance.js", SCRIPT, acceptance_js),
     PAGE("/inspector/activity.js", SCRIPT, activity_js),
     PAGE("/inspector/actor-blobs.js", SCRIPT, actor_blobs_js),
     PAGE("/inspector/actor-chat.js", SCRIPT, actor_chat_js),

@@ -97,7 +97,8 @@ struct BulkManagementTests {
             let parcel = client.parcel("p/0 100%")
             proxy.dropReplies()
             async let typed: Void = Self.runCLI(
-                "runs", "restart", "parcel", "p/0 100%", "--node", "http://127.0.0.1:\(proxy.port)")
+                "runs", "restart", "parcel", "p/0 100%", "--repeat", "weigh", "--node",
+                "http://127.0.0.1:\(proxy.port)")
             #expect(try await eventually { try await parcel.snapshot().run?.steering != nil })
             proxy.closeConnections()
             try await typed
@@ -115,7 +116,9 @@ struct BulkManagementTests {
     ) async throws -> SteeringReport {
         let proxy = try await CuttingProxy.start(to: node.location.port)
         let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
-        async let pending = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
+        async let pending = client.parcel.steer(
+            .restart(input: nil), repeating: ["weigh"], where: ActorFilter(statuses: ["waiting"])
+        ) { key, _ in
             if key.parts == ["p/0 100%"] { proxy.dropReplies() }
         }
         #expect(try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })

@@ -193,7 +193,7 @@ struct RetentionTests {
             try await node.client.job("child").steer(.restart())
         }
         #expect(error?.message.contains("only the parent") == true)
-        #expect(try await node.client.job("child").steer(.recover).changed)
+        #expect(try await node.client.job("child").steer(.recover, repeating: ["*"]).changed)
     }
 
     @Test("A query restarts the period", arguments: [false, true])

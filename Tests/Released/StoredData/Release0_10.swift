@@ -295,7 +295,7 @@ enum Release0_10 {
         }
 
         static func checkBookings(_ client: Client<Kinds>) async throws {
-            try await client.booking("restarted-later").steer(.restart())
+            try await client.booking("restarted-later").steer(.restart(), options: .redeliverMessages, repeating: ["*"])
             for name in ["old-later", "new-later", "restarted-later"] { try await client.booking(name).send(true, to: \.go) }
             for name in ["old-later", "new-later", "restarted-later"] { try await wait(client.booking(name), lines: "+slow 3, +fast 3, -slow 3, won by 2 in 3") }
 
@@ -315,7 +315,7 @@ enum Release0_10 {
             }
             // The release has not deferred this rollback, because the run had no edition.
             try await owes("payment/old", count: 0); try await wait(client.payment("old"), lines: ""); try await client.payment("old").steer(.retryNow)
-            for name in ["running", "ended", "late"] { try await client.payment(name).steer(.recover) }
+            for name in ["running", "ended", "late"] { try await client.payment(name).steer(.recover, repeating: ["*"]) }
             try await client.payment("cancelled").steer(.cancel(rollback: true))
             // The rollback of `timed` needs no command.
             for name in ["old", "running", "cancelled", "ended", "late", "timed"] {
@@ -337,18 +337,18 @@ enum Release0_10 {
             try await until("the failed runs that are not closed", is: "bid/open") { try await actors("status=failed&failing=true") }
             try await ask("POST", "/actors?command=recover&status=failed", "{}"); try await wait(client.bid("open"), .completed)
             try await until("the runs that a bulk command skips", is: "bid/closed bid/late leg/failed") { try await actors("status=failed") }
-            try await client.bid("closed").steer(.recover); try await wait(client.bid("closed"), .completed)
+            try await client.bid("closed").steer(.recover, repeating: ["*"]); try await wait(client.bid("closed"), .completed)
 
             for name in ["reversed", "ended"] {
-                do { try await client.leg(name).steer(.restart()); expect(false, "the closed child \(name) was restarted") } catch {
+                do { try await client.leg(name).steer(.restart(), options: .redeliverMessages, repeating: ["*"]); expect(false, "the closed child \(name) was restarted") } catch {
                     expect("\(error)".contains("trip/\(name)"), "the restart of the closed child \(name): \(error)")
                 }
                 try await wait(client.leg(name), lines: "+seat 2, -seat 2")
             }
             same(try await entry("trip/reversed", "leg/#0")?["rollbackState"]?.string, "rolledBack", "the report of a child")
-            try await client.trip("reversed").steer(.restart()); try await wait(client.leg("reversed"), lines: "+seat 2, -seat 2, +seat 3")
+            try await client.trip("reversed").steer(.restart(), options: .redeliverMessages, repeating: ["*"]); try await wait(client.leg("reversed"), lines: "+seat 2, -seat 2, +seat 3")
             // The parent has received this failure, but has not rolled the child back.
-            try await client.leg("failed").steer(.restart()); try await wait(client.leg("failed"), lines: "+seat 2, -seat 2, +seat 3, -seat 3")
+            try await client.leg("failed").steer(.restart(), options: .redeliverMessages, repeating: ["*"]); try await wait(client.leg("failed"), lines: "+seat 2, -seat 2, +seat 3, -seat 3")
 
             // The restarted parent starts its next child only after the rollback of the first.
             try await client.trip("restarted").send(true, to: \.go); try await Task.sleep(for: .seconds(1))

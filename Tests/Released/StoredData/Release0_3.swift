@@ -513,7 +513,7 @@ enum Release0_3 {
             try await client.job("picky").send(7, to: \.go)
             try await client.job("stoppable").send("now", to: \.stop)
             try await client.job("supplier").send(10, to: \.go)
-            expect(try await client.job("worker").steer(.redeliver(queue: "dead")).changed, "redeliver")
+            expect(try await client.job("worker").steer(.redeliver(queue: "dead"), repeating: ["*"]).changed, "redeliver")
             try await client.job("retrying").steer(.retryNow)
             for (name, output) in [("picky", "7 3"), ("stoppable", "stopped"), ("buyer", "40"), ("worker", "mended"), ("retrying", "attempt 2")] {
                 same(try await result(client.job(name)), output, name)

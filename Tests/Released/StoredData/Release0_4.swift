@@ -331,7 +331,7 @@ enum Release0_4 {
             let attempt = try await result(client.job("renamed")).split(separator: " ").map(String.init)
             expect(attempt.first == "3" && failures.contains(attempt.last ?? "none"), "the attempts and the key of a renamed step: \(attempt)")
             for (name, number) in [("tally", 0), ("items", 1), ("items", 3), ("pages", 1), ("batch", 3), ("supplier", 1)] { try await client.job(name).send(number, to: \.go) }
-            try await client.job("worker").steer(.redeliver(queue: "dead"))
+            try await client.job("worker").steer(.redeliver(queue: "dead"), repeating: ["*"])
             let results = ["tally": "3 of deploy 1", "items": "3@2 1@2 2@2", "pages": "6", "batch": "[1, 2, 3]", "supplier": "lamp", "buyer": "4", "caller": "8", "worker": "8"]
             for (name, wanted) in results { same(try await result(client.job(name)), wanted, name) }
             same(try await client.job("pages").snapshot().state.log, [2, 12, 22, 33, 43, 53], "the items of pages")

@@ -378,7 +378,7 @@ enum Release0_7 {
             try await until("the orders in the north", is: [1, 3, 5]) { try await client.checkout("north").snapshot().state.sold }
             same(try await bodies("checkout/north", "rejected"), [2], "a dead letter")
             expect(try await actors(needing: "deadLetters").contains("checkout/north"), "a dead letter needs attention")
-            try await client.checkout("north").steer(.redeliver(queue: "rejected"))
+            try await client.checkout("north").steer(.redeliver(queue: "rejected"), repeating: ["*"])
             try await until("the shipments in the north", is: ["ship north 3", "ship north 5", "ship north 2"]) { try await requests("ship north") }
             same(try await client.stock("north").snapshot().state.changes, [1, 2, -2, 2, -2, 3, 5, 2], "the stock in the north")
             try await until("the dead letters in the south", is: [4]) { try await bodies("checkout/south", "rejected") }
@@ -388,7 +388,7 @@ enum Release0_7 {
             try await until("the readings", is: [1, 2, 7, 8, 9, 10]) { try await client.meter("m").snapshot().state.read }
             guard hasDefaultDeadLetters else { return }
             same(try await bodies("meter/m", "readings:failed"), [0], "a default dead letter")
-            try await client.meter("m").steer(.redeliver(queue: "readings:failed"))
+            try await client.meter("m").steer(.redeliver(queue: "readings:failed"), repeating: ["*"])
             try await until("a redelivered reading", is: [1, 2, 7, 8, 9, 10, 0]) { try await client.meter("m").snapshot().state.read }
         }
 
@@ -430,7 +430,7 @@ enum Release0_7 {
             same(try await client.payout("remote").awaitRun(), "half of 700", "a job's checkpoint and first input")
 
             let account = client.account("a")
-            if try await account.snapshot().run?.runStatus == .failed { try await account.steer(.recover) }
+            if try await account.snapshot().run?.runStatus == .failed { try await account.steer(.recover, repeating: ["*"]) }
             try await until("a run with a failed commit", is: .completed) { try await account.snapshot().run?.runStatus }
             same(try await account.awaitRun(), [.sample, .sample, .sample], "an input and a message with numbers as text, and a message to a failed run")
             same(try await account.snapshot().state.receipts, ["first"], "the result of a failed commit"); same(try await requests("charge"), [], "new charges")
@@ -442,7 +442,7 @@ enum Release0_7 {
             same(try await client.trip("confirmed").awaitRun(), "room confirmed", "the result of a saga")
             same(try await client.stock("confirmed").snapshot().state.changes, [1, 2, 3], "the work of a confirmed trip")
             expect(try await history("trip/unreversed").contains("the hotel is closed"), "a failed rollback in the history")
-            if try await requests("cancel room unreversed").isEmpty { try await client.trip("unreversed").steer(.recover) }
+            if try await requests("cancel room unreversed").isEmpty { try await client.trip("unreversed").steer(.recover, repeating: ["*"]) }
             try await client.trip("withdrawn").steer(.cancel(rollback: true))
             for name in ["withdrawn", "unreversed", "reversing", "overdue"] {
                 let trip = client.trip(name), isCancelled = name != "overdue"

@@ -310,7 +310,7 @@ enum Release0_8 {
         static func deadLetters(_ name: String) async throws -> [RawJSON] { try await get("courier/\(name)/queues/rejected")["messages"]?.elements ?? [] }
         static func correct(_ name: String) async throws {
             let id = try await deadLetters(name).first?["id"] ?? .null
-            try await command("courier/\(name)/redeliver", #"{"queue":"rejected","message":\#(id),"body":"right"}"#)
+            try await command("courier/\(name)/redeliver", #"{"queue":"rejected","message":\#(id),"body":"right","repeat":["*"]}"#)
         }
         static func entry(_ actor: String, _ path: String) async throws -> RawJSON? {
             try await get("\(actor)/history")["entries"]?.elements?.first { $0["path"]?.string == path }
@@ -367,12 +367,12 @@ enum Release0_8 {
             }
             has(try await owed("order/rejected").first?["error"], "the wallet is frozen", "a rejected call of a rollback")
             has(try await entry("order/owed", "charge/#0")?["log"], "refunding in deploy 1", "the log of a rollback")
-            try await expectOwed("a restart") { try await client.order("owed").steer(.restart()) }
+            try await expectOwed("a restart") { try await client.order("owed").steer(.restart(), options: .redeliverMessages, repeating: ["*"]) }
             // The restart has discarded this rollback's history.
             let id = try await owed("order/abandoned").first?["id"]?.integer ?? 0
             try await client.order("abandoned").steer(.resolveRollback(UInt64(id)), reason: "refunded by hand")
 
-            for name in ["owed", "late", "uncommitted", "rejected", "restarting"] { try await client.order(name).steer(.recover) }
+            for name in ["owed", "late", "uncommitted", "rejected", "restarting"] { try await client.order(name).steer(.recover, repeating: ["*"]) }
             try await client.wallet("recovering").steer(.release)
             for name in ["owed", "late", "uncommitted", "rejected", "recovering", "retrying", "resolved"] {
                 let order = name == "retrying" ? client.strictOrder(name) : client.order(name)
@@ -381,7 +381,7 @@ enum Release0_8 {
             }
 
             // These restarts reverse the recorded amounts, and deliver the message of a finished branch again.
-            try await client.order("open").steer(.restart(), options: .preview); try await client.order("open").steer(.restart(), options: .rollback)
+            try await client.order("open").steer(.restart(), options: .preview); try await client.order("open").steer(.restart(), options: [.rollback, .redeliverMessages], repeating: ["*"])
             for name in ["open", "restarting"] {
                 let order = client.order(name)
                 try await wait(order, lines: "charge 1, refund 1, charge 2"); try await wallet(name, [-10, -1, 1, 2, 10, 20])
@@ -422,8 +422,8 @@ enum Release0_8 {
             try await wait(client.courier("skipped"), lines: "+far, -far, +next, +right")
 
             let owing = client.courier("owing")
-            try await expectOwed("a redelivery") { try await owing.steer(.redeliver(queue: "rejected")) }
-            try await owing.steer(.recover); try await until("the rollbacks of a skipped message", is: 0) { try await owed("courier/owing").count }
+            try await expectOwed("a redelivery") { try await owing.steer(.redeliver(queue: "rejected"), repeating: ["*"]) }
+            try await owing.steer(.recover, repeating: ["*"]); try await until("the rollbacks of a skipped message", is: 0) { try await owed("courier/owing").count }
             try await correct("owing"); try await wait(owing, lines: "+far owing, +next, -far owing, +right")
             try await command("courier/full/skip-message", "{}"); try await wait(client.courier("full"), lines: "+far, -far, +next, +last")
         }

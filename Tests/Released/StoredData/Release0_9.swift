@@ -420,7 +420,7 @@ enum Release0_9 {
             for (index, name) in ["abandoned", "settled", "paused"].enumerated() { has(try await get("payment/\(name)"), "ticket \(index + 1)", "a reason") }
 
             try await client.payment("abandoned").steer(.recover, options: .preview); try await owes("payment/abandoned")
-            for name in ["abandoned", "late", "interrupted"] { try await client.payment(name).steer(.recover) }
+            for name in ["abandoned", "late", "interrupted"] { try await client.payment(name).steer(.recover, repeating: ["*"]) }
             // The next attempt of `retrying` may already have run.
             for name in ["retrying", "reversing"] { try await client.payment(name).steer(.retryNow) }
             try await client.payment("done").steer(.cancel(rollback: true))
@@ -456,7 +456,7 @@ enum Release0_9 {
 
         static func checkTrips(_ client: Client<Kinds>) async throws {
             try await wait(client.trip("waiting"), .rollingBack); try await owes("trip/owed"); try await owes("leg/owed")
-            try await client.leg("waiting").steer(.retryNow); try await client.trip("owed").steer(.recover)
+            try await client.leg("waiting").steer(.retryNow); try await client.trip("owed").steer(.recover, repeating: ["*"])
             for name in ["open", "running", "stranger"] { try await client.trip(name).steer(.cancel(rollback: true)) }
             let ends = [
                 "open": "booked 2, released 3, cancelled 3", "running": "booked 2, released 3, cancelled 3", "waiting": "booked 2, released 3, cancelled 3",
@@ -467,7 +467,7 @@ enum Release0_9 {
                 try await wait(client.leg(name), name == "stranger" ? .completed : .cancelled); try await wait(client.leg(name), lines: lines)
             }
             // The parent restarts the child that it has rolled back.
-            try await client.trip("reversed").steer(.restart()); try await wait(client.leg("reversed"), lines: "booked 2, released 2, cancelled 2, booked 3")
+            try await client.trip("reversed").steer(.restart(), options: .redeliverMessages, repeating: ["*"]); try await wait(client.leg("reversed"), lines: "booked 2, released 2, cancelled 2, booked 3")
         }
 
         static func checkCourier(_ client: Client<Kinds>) async throws {
@@ -475,8 +475,8 @@ enum Release0_9 {
             same(letters.map { $0["body"]?.string }, ["x1", "x2", "x3"], "the dead letters")
             same(try await owed("courier/c").map { $0["canRetry"]?.boolean }, [true, true], "the rollbacks of old iterations")
             try await settle("x2", at: courier); try await wait(courier, lines: parcels + ", -x1 in 2, -x2 in 3"); try await owes("courier/c")
-            try await wait(courier, .waiting); try await courier.steer(.recover); try await owes("courier/c", count: 0)
-            try await courier.steer(.redeliver(queue: "rejected", message: UInt64(letters.last?["id"]?.integer ?? 0), body: "j"))
+            try await wait(courier, .waiting); try await courier.steer(.recover, repeating: ["*"]); try await owes("courier/c", count: 0)
+            try await courier.steer(.redeliver(queue: "rejected", message: UInt64(letters.last?["id"]?.integer ?? 0), body: "j"), repeating: ["*"])
             try await wait(courier, lines: parcels + ", -x1 in 2, -x2 in 3, -x3 in 3, j")
             same(try await courier.request("k", to: \.parcels), 3, "a reply")
             same(await failure { _ = try await courier.request("x3", to: \.parcels) }.cause(as: ActorError.self)?.code, "no_route", "a step's error at its sender")

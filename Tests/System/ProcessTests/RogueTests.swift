@@ -46,7 +46,10 @@ extension ProcessTests {
                     $0.expectedStatus == "quarantined" && $0.bug.place != .onCreate
                 }
                 let reported = try await Self.runCommand(
-                    ["runs", "recover", "--kind", "rogue", "--status", "quarantined", "--by", "ada"],
+                    [
+                        "runs", "recover", "--kind", "rogue", "--status", "quarantined", "--by", "ada",
+                        "--yes",
+                    ],
                     at: again)
                 #expect(reported.contains("\(count) changed, 0 unchanged, 0 rejected"), "\(reported)")
                 try await harness.moved(to: { _ in again }).recover(RogueCell.all)

@@ -130,15 +130,18 @@ export class Actor {
   }
 
   /**
-   * Ends the actor and deletes its data.
-   * @param {Limits} [limits]
+   * Ends the actor and deletes its data. A node refuses to discard a rollback unless an option accepts that.
+   * @param {import("../types/index.js").DestroyOptions} [options]
    * @returns {Promise<void>}
    */
-  async destroy(limits) {
+  async destroy(options) {
+    const { rollback, abandon, ...limits } = options ?? {}
     const isCondition = /^(if[A-Z_]|preview$|dry_?run$|status$|filter$)/
-    const ignored = Object.entries(limits ?? {}).find(([name, value]) => value && isCondition.test(name))
+    const ignored = Object.entries(limits).find(([name, value]) => value && isCondition.test(name))
     if (ignored) throw new TypeError(`destroy does not support ${ignored[0]}; apus:delete has conditions`)
-    await this.#client.request(this.#address, { type: "destroy" }, limits)
+    const accepts = rollback !== undefined || abandon
+    if (!accepts) await this.#client.request(this.#address, { type: "destroy" }, limits)
+    else await this.call("apus:delete", { includeKept: true, rollback, abandon }, limits)
   }
 
   /**
@@ -194,8 +197,8 @@ export class Actor {
 
   /**
    * Ends the run; the actor stays.
-   * @param {SteeringOptions & { rollback?: boolean }} [options] `rollback`: what its steps say of how to undo
-   *   them is done first
+   * @param {SteeringOptions & { rollback?: boolean }} [options] `rollback`: whether to run or to discard
+   *   the rollbacks; a run that has some needs this choice
    */
   cancel(options) {
     return this.#steer("cancel", options)
@@ -203,8 +206,8 @@ export class Actor {
 
   /**
    * Continues a run that has failed or stalled, with new attempts.
-   * @param {SteeringOptions & { repeat?: string[] }} [options] `repeat`: the names or paths of operations in
-   *   doubt to attempt again
+   * @param {SteeringOptions & { repeat?: string[] }} [options] `repeat`: the operations to attempt again,
+   *   although they may have taken effect
    */
   recover(options) {
     return this.#steer("recover", options)

@@ -235,8 +235,9 @@ export interface BulkOptions extends Limits {
   rollback?: boolean
   abandon?: boolean
   acceptInputs?: boolean
-  /** The names or paths of the operations in doubt that `recover` attempts again. */
+  /** The names or paths of the operations that may run again, although they may have taken effect. */
   repeat?: string[]
+  messages?: "redeliver" | "discard"
   step?: string
   input?: unknown
   queue?: string
@@ -565,7 +566,7 @@ export interface Actor<Type = any> {
   /** Returns the run's history. Does not wake or create the actor. */
   history(limits?: Limits): Promise<any[]>
   /** Destroys the actor and deletes its data. */
-  destroy(limits?: Limits): Promise<void>
+  destroy(options?: DestroyOptions): Promise<void>
   /** Sends a message to a queue. Returns the message ID once the message is durable. */
   send<Name extends Names<Part<Type, "queues">>>(
     queue: Name, body: Input<Part<Type, "queues">, Name>, options?: MessageOptions,
@@ -586,7 +587,7 @@ export interface Actor<Type = any> {
   pause(options?: SteeringOptions): Promise<SteeringOutcome>
   /** Resumes a paused run. */
   resume(options?: SteeringOptions): Promise<SteeringOutcome>
-  /** Cancels the run and keeps the actor. With `rollback`, compensates the run's steps first. */
+  /** Cancels the run and keeps the actor. A run that has rollbacks needs `rollback`, true or false. */
   cancel(options?: SteeringOptions & { rollback?: boolean }): Promise<SteeringOutcome>
   /** Resumes a failed or stalled run with a new retry budget. */
   recover(options?: SteeringOptions & { acceptInputs?: boolean, repeat?: string[] }): Promise<SteeringOutcome>
@@ -884,5 +885,17 @@ export interface RepeatOptions extends SteeringOptions {
   /** First reverses the work that will be repeated. */
   rollback?: boolean
   /** Repeats work even if its rollback is owed. */
+  abandon?: boolean
+  /** The names or paths of the unreversed operations that may run again. `"*"` accepts all. */
+  repeat?: string[]
+  /** What to do with the messages that the run has already used. */
+  messages?: "redeliver" | "discard"
+}
+
+/** The rollbacks that a deletion may discard. */
+export interface DestroyOptions extends Limits {
+  /** Discards the rollbacks of an unfinished run, whose work stays in effect. */
+  rollback?: false
+  /** Discards the rollbacks that are owed or due. */
   abandon?: boolean
 }

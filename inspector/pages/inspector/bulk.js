@@ -1,3 +1,4 @@
+import { acceptanceOf, messagesField, planLines } from "./acceptance.js"
 import { commands, required, statusesFor } from "./commands.js"
 import { confirmButton, failureOf, offlineNotice } from "./confirmation.js"
 import { openDialog, person } from "./dialog.js"
@@ -35,23 +36,30 @@ export function openBulk(name, selected) {
   const targets = []
   let phase = /** @type {"asking" | "working" | "over"} */ ("asking")
 
-  /** @type {{ text?: string }} */
+  /** `shown` has the targets, each with the options that its preview has asked for.
+   * @type {{ text?: string, shown?: Target[] }} */
   let plan = {}
+  /** @type {string | undefined} */
+  let messages
+  const needsMessages = () => Boolean(plan.shown?.some(({ needs }) => needs?.messages))
   const preview = async () => {
     if (!command.hasPlan || !match.total) return
-    const current = plan = { text: "Loading the preview…" }
+    plan = { text: "Loading the preview…" }
+    const current = plan
     dialog.draw()
     const outcomes = /** @type {any[]} */ ([])
     for await (const results of apply(name, targets, filter, { ...typed, preview: required(true) })) {
       if (plan !== current || phase !== "asking") return
       outcomes.push(...results)
     }
-    current.text = name === "recover" ? describeExample(outcomes) : describePlans(outcomes)
+    current.shown = targets.map((target, index) => ({ ...target, needs: outcomes[index].plan?.needs }))
+    current.text = (name === "recover" ? describeExample(outcomes) : describePlans(outcomes))
+      + describeRepeats(current.shown)
     dialog.draw()
   }
 
   const applyToAll = async () => {
-    for await (const results of apply(name, targets, filter, typed)) {
+    for await (const results of apply(name, plan.shown ?? targets, filter, typed, messages)) {
       progress.failed.push(...results.filter(({ error }) => error))
       progress.changed += results.filter(({ changed }) => changed).length
       progress.skipped.push(...results.filter(result => result.skipped))
@@ -62,7 +70,7 @@ export function openBulk(name, selected) {
   }
 
   const begin = async () => {
-    if (phase !== "asking" || !match.total || !client.online) return
+    if (phase !== "asking" || !match.total || !client.online || needsMessages() && !messages) return
     phase = "working"
     if (!userName()) person.name = typed.by
     dialog.draw()
@@ -82,6 +90,10 @@ export function openBulk(name, selected) {
   const dialog = openDialog(close => [
     h("h2", match.total === undefined ? `${verb} runs` : `${verb} ${several(match.total, "run")}`),
     phase === "asking" ? question(name, match, typed, preview) : report(progress, match.total ?? 0, close),
+    phase === "asking" && needsMessages() && messagesField(messages, value => {
+      messages = value
+      dialog.draw()
+    }),
     phase === "asking" && plan.text && h("p.preview.plan", plan.text),
     match.error && h("p.error", { role: "alert" }, match.error),
     phase === "asking" && offlineNotice(),
@@ -89,7 +101,7 @@ export function openBulk(name, selected) {
       h("button", { onclick: close }, phase === "working" ? "Stop" : "Close"),
       phase === "asking" && Boolean(match.total)
         && confirmButton(`${verb} ${count(match.total ?? 0)}`,
-          { class: command.isGrave ? "grave" : "main" })),
+          { class: command.isGrave ? "grave" : "main", disabled: needsMessages() && !messages })),
   ], { submit: begin, closed: () => { phase = "over" } })
 
   const list = async () => {
@@ -128,10 +140,20 @@ function describePlans(outcomes) {
 /** The totals of a plan omit retried steps, so this quotes one run's plan. @param {any[]} outcomes */
 function describeExample(outcomes) {
   const example = outcomes.find(({ changed }) => changed) ?? outcomes[0]
-  return `Preview for ${addressOf(example)}: ${example.error?.message ?? example.detail}.`
+  return `Preview for ${addressOf(example)}: ${example.error?.message ?? planLines(example.detail)}`
 }
 
-/** @typedef {{ kind: string, key: string[], ifRun?: string }} Target */
+/** Names the operations that a confirmation accepts. @param {Target[]} targets @returns {string} */
+function describeRepeats(targets) {
+  const repeating = targets.filter(({ needs }) => needs?.repeat?.length)
+  if (repeating.length === 0) return ""
+  const names = [...new Set(repeating.flatMap(({ needs }) => needs?.repeat ?? []))]
+    .map(name => name === "*" ? "any unreversed work" : `“${name}”`)
+  return `\nIn ${several(repeating.length, "run")}, this work can happen twice: ${names.join(", ")}.`
+}
+
+/** @typedef {import("./acceptance.js").Needs} Needs */
+/** @typedef {{ kind: string, key: string[], ifRun?: string, needs?: Needs }} Target */
 
 /** @param {string} reason @returns {{ changed: boolean, detail: string, skipped: boolean }} */
 const skip = reason => ({ changed: false, detail: `skipped: ${reason}`, skipped: true })
@@ -150,27 +172,28 @@ async function needsRestart(actor) {
  * @param {Target[]} targets
  * @param {URLSearchParams} filter
  * @param {Record<string, any>} body
+ * @param {string} [messages] the choice for used messages
  * @returns {AsyncGenerator<any[]>}
  */
-async function* apply(name, targets, filter, body) {
+async function* apply(name, targets, filter, body, messages) {
   const anyStatus = new URLSearchParams([...filter].filter(([part]) => part !== "status"))
   const usual = name === "restart" ? ["failed"] : statusesFor(name, anyStatus)
   const closes = name === "cancel" && filter.getAll("status").includes("failed")
   const ifStatus = closes ? [...usual, "failed"] : usual
-  const rollback = name === "restart" ? required(body.rollback) : body.rollback
+  const rollback = name === "restart" ? required(body.rollback) : body.rollback || undefined
   const input = { ...body, rollback, ifMatch: String(filter), ifStatus }
   const gone = skip("the actor no longer exists")
-  /** @param {any} actor @param {string} [ifRun] */
-  const perform = async (actor, ifRun) => {
+  /** @param {any} actor @param {string} [ifRun] @param {Needs} [needs] */
+  const perform = async (actor, ifRun, needs) => {
     // Runs with the same error can differ. A restart would repeat the steps of a run that can continue.
     if (name === "restart" && !await needsRestart(actor)) {
       return skip("the node does not advise a restart; open the actor to see its remedies")
     }
-    return actor.call(`apus:${name}`, { ...input, ifRun })
+    return actor.call(`apus:${name}`, { ...input, ifRun, ...acceptanceOf(needs, messages) })
   }
   for (let start = 0; start < targets.length; start += batchSize) {
-    yield await Promise.all(targets.slice(start, start + batchSize).map(({ kind, key, ifRun }) =>
-      perform(client.actor(kind, key), ifRun)
+    yield await Promise.all(targets.slice(start, start + batchSize).map(({ kind, key, ifRun, needs }) =>
+      perform(client.actor(kind, key), ifRun, needs)
         .catch(error => error.is?.("actor", "not_found") ? gone : { error })
         .then(outcome => ({ kind, key, ...outcome }))))
   }

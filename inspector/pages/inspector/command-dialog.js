@@ -1,3 +1,4 @@
+import { acceptanceOf, messagesField, needsOf, planLines, refusalLines } from "./acceptance.js"
 import { format } from "./apus/json.js"
 import { fieldsOf } from "./command-fields.js"
 import { commands } from "./commands.js"
@@ -63,6 +64,7 @@ export async function openCommand(actor, name, values, known) {
 
   const isIncomplete = () =>
     name === "delete" && typed.confirm !== String(actor) || name === "rewind" && !typed.step
+    || Boolean(plan.needs?.messages) && !typed.messages
 
   const perform = async () => {
     if (outcome.isBusy || outcome.answer || isIncomplete() || !client.online || !dialog.isOpen()) return
@@ -71,7 +73,7 @@ export async function openCommand(actor, name, values, known) {
     if (!userName()) person.name = typed.by
     const label = `${name === "call" ? `Call of ${typed.action}` : command.title} on ${actor}`
     try {
-      const input = { ...typed, ...given() }
+      const input = { ...typed, ...given(), accepted: acceptanceOf(plan.needs, typed.messages) }
       const value = await whilePending(label, () => command.perform(actor, input))
       outcome = { answer: { value } }
       if (!dialog.isOpen()) keepNotice(`${label} has finished. ${summary(name, value)}`)
@@ -81,8 +83,11 @@ export async function openCommand(actor, name, values, known) {
         announce(summary(name, value))
       }
     } catch (error) {
-      outcome = { error: failureOf(error) }
-      if (!dialog.isOpen()) keepNotice(`${label} failed: ${outcome.error}`)
+      const needs = needsOf(error)
+      outcome = needs ? {} : { error: failureOf(error) }
+      // The plan was not shown yet, or has changed since.
+      if (needs) plan = { text: refusalLines(error.message), needs: withEarlier(needs, plan.needs) }
+      if (!dialog.isOpen()) keepNotice(`${label} failed: ${failureOf(error)}`)
     }
     dialog.draw()
   }
@@ -141,6 +146,7 @@ export async function openCommand(actor, name, values, known) {
       h("p", command.says),
       !part && typed.body !== undefined && [h("h3", "Message"), json(typed.body)],
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
+      plan.needs?.messages && messagesField(typed.messages, value => set("messages", value)),
       // This button follows the fields, because the first control of a dialog receives the focus.
       typed.canPause && h("p.preview.first-step",
         "The rollback is still being retried. Stop that first, so that the operation is not reversed twice.",
@@ -168,20 +174,33 @@ export async function openCommand(actor, name, values, known) {
 }
 
 /**
+ * A refusal lists only the options that its request lacked.
+ * @param {import("./acceptance.js").Needs} needs
+ * @param {import("./acceptance.js").Needs} [earlier] the needs that the request has accepted
+ * @returns {import("./acceptance.js").Needs}
+ */
+const withEarlier = (needs, earlier) => ({
+  repeat: [...earlier?.repeat ?? [], ...needs.repeat ?? []], messages: needs.messages || earlier?.messages,
+  noRollback: needs.noRollback || earlier?.noRollback, abandon: needs.abandon || earlier?.abandon,
+})
+
+/**
  * Requests the plan of a command, if it has one, and calls `draw` when the returned text has changed.
  * @param {import("./commands.js").Command} command
  * @param {any} actor
  * @param {Record<string, any>} typed
  * @param {() => void} draw
- * @returns {{ text?: string }}
+ * @returns {{ text?: string, needs?: import("./acceptance.js").Needs }}
  */
 function askPlan(command, actor, typed, draw) {
   if (!command.hasPlan || command.fields.includes("step") && !typed.step) return {}
+  /** @type {ReturnType<typeof askPlan>} */
   const plan = { text: "Loading the preview…" }
   command.perform(actor, { ...typed, preview: true })
-    .then(({ detail }) => `Preview: ${detail}.`, error => `The preview failed: ${error.message}.`)
-    .then(text => {
-      plan.text = text
+    .then(outcome => ({ text: `Preview: ${planLines(outcome.detail)}`, needs: outcome.plan?.needs }),
+      error => ({ text: `The preview failed: ${error.message}.` }))
+    .then(result => {
+      Object.assign(plan, result)
       draw()
     })
   return plan

@@ -14,6 +14,7 @@ const labels = {
   resume: "Resume the run afterward", result: "Result",
   withoutRollback: "Do not run the rollbacks, and leave them owed",
   abandon: "Repeat work even if its rollback is owed",
+  repeatChanges: "Also repeat an action that failed after a change, with all its turns and calls",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
 
@@ -37,7 +38,7 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
       return draft && h("fieldset", { key }, valueFields(draft, labels[name], change))
     }
     const value = typed[name] ?? ""
-    if (["rollback", "abandon", "withoutRollback", "resume"].includes(name)) {
+    if (["rollback", "abandon", "withoutRollback", "resume", "repeatChanges"].includes(name)) {
       return check(Boolean(value), checked => set(name, checked), labels[name])
     }
     const onchange = event => set(name, event.target.value)

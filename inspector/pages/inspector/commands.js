@@ -22,17 +22,17 @@ import { groups, isOpen } from "./statuses.js"
 
 const going = ["pending", "running", "sleeping", "waiting", "retrying", "rollingBack"]
 /** @param {Record<string, any>} values */
-const who = ({ by, reason, ifRun, preview }) =>
-  ({ by: by || undefined, reason: reason || undefined, ifRun, preview: required(preview) })
+const who = ({ by, reason, ifRun, preview, accepted }) =>
+  ({ by: by || undefined, reason: reason || undefined, ifRun, preview: required(preview), ...accepted })
 /** A node that lacks an option rejects this value. @param {any} isSet @returns {string | undefined} */
 export const required = isSet => isSet ? "required" : undefined
 /** @param {Record<string, any>} values @returns {object} */
 const repeating = ({ rollback, abandon }) => ({ rollback: required(rollback), abandon: abandon || undefined })
 
-/** @param {any} actor @returns {Promise<{ detail: string }>} */
+/** @param {any} actor @returns {Promise<{ detail: string, plan: object }>} */
 async function deletionPlan(actor) {
-  const { consequences } = await ask(`${requestPath(actor)}/deletion-plan`)
-  return { detail: ["the actor would be deleted", ...consequences].join("; ") }
+  const { consequences, needs } = await ask(`${requestPath(actor)}/deletion-plan`)
+  return { detail: ["the actor would be deleted", ...consequences].join("; "), plan: { needs } }
 }
 
 /**
@@ -130,7 +130,7 @@ export const commands = {
     title: "Attempt again",
     says: "Repeats the operation in doubt. If it has already taken effect, the effect can happen twice.",
     fields: ["reason", "by"], fits: [], isGrave: true,
-    perform: (actor, { step, ...values }) => actor.recover({ ...who(values), repeat: [step] }),
+    perform: (actor, { step, ...values }) => actor.recover({ repeat: [step], ...who(values) }),
   },
   completeRollback: {
     title: "Complete rollback",
@@ -161,7 +161,7 @@ export const commands = {
     fields: ["rollback", "reason", "by"], isGrave: true, hasPlan: true,
     fits: [...going, "paused", "stalled", "quarantined"],
     scope: "cancel", valuesFor: (_, run) => ({ closesProblem: run?.status === "failed" }),
-    perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
+    perform: (actor, values) => actor.cancel({ rollback: values.rollback || undefined, ...who(values) }),
   },
   rewind: {
     title: "Rewind to a step",
@@ -215,11 +215,10 @@ export const commands = {
   },
   runSchedule: {
     title: "Run schedule",
-    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues. " +
-      "If the last firing failed after a change, only `apus schedules run --repeat` repeats it.",
-    fields: ["schedule", "reason", "by"], fits: [],
-    perform: (actor, { schedule, ...values }) =>
-      actor.call("apus:run-schedule", { ...who(values), schedule }),
+    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues.",
+    fields: ["schedule", "repeatChanges", "reason", "by"], fits: [],
+    perform: (actor, { schedule, repeatChanges, ...values }) =>
+      actor.call("apus:run-schedule", { ...who(values), schedule, repeatChanges }),
   },
   cancelMessage: {
     title: "Cancel message",
@@ -253,8 +252,9 @@ export const commands = {
   resend: {
     title: "Resend",
     says: "Sends the undelivered messages again. Messages that fail again return to this list.",
-    fields: ["reason", "by"],
-    perform: (actor, values) => actor.call("apus:resend-undelivered", who(values)),
+    fields: ["repeatChanges", "reason", "by"],
+    perform: (actor, { repeatChanges, ...values }) =>
+      actor.call("apus:resend-undelivered", { ...who(values), repeatChanges }),
   },
   discard: {
     title: "Discard",
@@ -267,8 +267,8 @@ export const commands = {
     says: "Deletes the actor with its state, history, messages and database. This cannot be undone. "
       + "If the actor is parked or quarantined, its onDestroy hook is not called.",
     fields: ["confirm"], isGrave: true, hasPlan: true,
-    perform: (actor, { ifRun, preview }) => preview ? deletionPlan(actor)
-      : actor.call("apus:delete", { ifRun, includeKept: true }),
+    perform: (actor, { ifRun, preview, accepted }) => preview ? deletionPlan(actor)
+      : actor.call("apus:delete", { ifRun, includeKept: true, ...accepted }),
   },
 }
 

@@ -104,7 +104,8 @@ private struct Jobs: Registry { let job = Job() }
     @Test("A description has the target of a rewind")
     func descriptionHasRewindTarget() async throws {
         let node = try await startJob("retries")
-        try await node.client.job("retries").steer(.rewind(to: "send"))
+        try await node.client.job("retries").steer(
+            .rewind(to: "send"), options: .redeliverMessages, repeating: ["*"])
         #expect(try await describeRun("retries", on: node)?.steering?.map(\.rewoundTo) == ["send"])
     }
 

@@ -61,7 +61,7 @@ struct Consumer: DurableActor {
     static var scenarios: [Scenario] {
         let job = Move.send(#""job""#, to: "jobs")
         let held: [Move] = [job, .expect("running | +job | held")]
-        let redeliver = Move.command("redeliver", #"{"queue":"dead","to":"jobs"}"#)
+        let redeliver = Move.command("redeliver", #"{"queue":"dead","to":"jobs","repeat":["*"]}"#)
         let ledgers = ["interrupted": "+job -job", "paid": "+job", "checkpoint": "+job", "taken": "+job"]
         // Each of them has written a line in a turn without a rollback, which uses the job's only attempt.
         let interrupted = ledgers.map { name, ledger in

@@ -88,8 +88,12 @@ struct KioskLedger {
 
     private mutating func give(_ name: String, _ arguments: String, in world: World) async throws {
         let members: [String] = [arguments, #""preview":true"#].filter { !$0.isEmpty }
-        let preview = try await world.send(
-            .POST, "\(Self.path)/\(name)", "{\(members.joined(separator: ","))}")
+        let request: String = "{\(members.joined(separator: ","))}"
+        var preview = try await world.send(.POST, "\(Self.path)/\(name)", request)
+        if let needs = preview.body["plan"]?["needs"] {
+            preview = try await world.send(
+                .POST, "\(Self.path)/\(name)", Response.accepting(needs, in: request))
+        }
         try await world.deployment.settle()
         let result = try await world.send(.POST, "\(Self.path)/\(name)", "{\(arguments)}")
         let plan: JSONValue? = preview.body["plan"]

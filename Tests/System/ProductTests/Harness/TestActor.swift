@@ -131,6 +131,11 @@ struct TestActor {
         try verify(
             response.status < 500 || response.errorCode == "parked", "a command succeeds or is rejected",
             "\(response)")
+        // The features expect the run of a restart or a rewind to begin.
+        let isPaused: Bool = response.body["detail"]?.string?.contains("the run stays paused") == true
+        if ["restart", "rewind"].contains(name), response.didChange, isPaused {
+            _ = try await post("resume", "{}")
+        }
         guard response.didChange, let event else { return response }
         notifyFeatures(event)
         if key == ActorKeys.parent, event == .rewound || event == .restarted {

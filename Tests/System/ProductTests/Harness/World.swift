@@ -18,6 +18,23 @@ struct Response: CustomStringConvertible {
     /// Whether the management command changed anything.
     var didChange: Bool { body["changed"]?.boolean == true }
     var description: String { "\(status) \(body)" }
+    /// The options that a refused command lacks.
+    var needs: JSONValue? {
+        body["error"]?["metadata"]?["needs"]?.string.flatMap { try? JSONValue(Array($0.utf8)) }
+    }
+
+    /// Adds the members that accept `needs` to the JSON object of a command.
+    static func accepting(_ needs: JSONValue, in object: String) -> String {
+        var members: [String] = []
+        if let names = needs["repeat"], names.array?.isEmpty == false {
+            members.append(#""repeat":\#(names)"#)
+        }
+        if needs["messages"]?.boolean == true { members.append(#""messages":"redeliver""#) }
+        if needs["noRollback"]?.boolean == true { members.append(#""rollback":false"#) }
+        if needs["abandon"]?.boolean == true { members.append(#""abandon":true"#) }
+        members.append(String(object.dropFirst().dropLast()))
+        return "{" + members.filter { !$0.isEmpty }.joined(separator: ",") + "}"
+    }
 }
 
 /// The expected state of one actor.
@@ -154,6 +171,13 @@ final class World {
             response = try await turns.during(request)
         } else {
             response = try await request()
+        }
+        if let needs = response.needs {
+            // Confirm the plan, as an operator on a terminal does.
+            let route: String = method == .DELETE ? path + "/delete" : path
+            let members: String = method == .DELETE ? #"{"includeKept":true}"# : body
+            response = try await exchange(
+                .POST, route, body: Response.accepting(needs, in: members), headers: headers, token: token)
         }
         // The subject's asynchronous actions have one turn, so an interrupted one has done all its work.
         if response.errorCode == "action_interrupted", crashedKeys.contains(key), path.contains("/subject/") {

@@ -69,21 +69,20 @@ struct CommandOutputTests {
         }
     }
 
-    @Test("A bulk restart prints its plan on standard error, and restarts each run once")
-    func bulkRestartPrintsPlan() async throws {
+    @Test("A bulk restart needs --yes, and the names of the work that it repeats")
+    func bulkRestartNeedsNames() async throws {
         try await withTenants { shell in
-            let restart = try await shell.apus("runs restart --kind clinic")
-            #expect(restart.errors.contains("clinic/ada") && restart.errors.contains("clinic/bob"))
-            #expect(restart.errors.contains("2 selected: 2 would change"))
-            #expect(restart.errors.contains("external effects repeated"))
-            #expect(restart.output.hasSuffix("2 changed, 0 unchanged, 0 rejected\n"))
-            #expect(!restart.output.contains("would"))
-            #expect(try await shell.commands(of: "clinic/ada") == ["restart"])
+            let plan = try await shell.apus("runs restart --kind clinic", status: 1)
+            #expect(plan.output.contains("2 selected: 2 would change") && plan.errors.contains("pass --yes"))
+            #expect(plan.output.contains("\n    needs --repeat"))
+            let refusal: String = try await shell.apus("runs restart --kind clinic --yes", status: 1).output
+            #expect(refusal.hasSuffix("0 changed, 0 unchanged, 2 rejected\n"))
+            #expect(try await shell.commands(of: "clinic/ada") == [])
 
-            let json = try await shell.apus("runs restart --kind clinic --key bob --json")
-            #expect(json.errors.contains("1 would change") && json.output.split(separator: "\n").count == 1)
-            #expect(try await shell.apus("runs restart --kind clinic --yes").errors == "")
-            #expect(try await shell.apus("runs restart clinic/ada").errors == "")
+            let advice: Substring? = refusal.split(separator: "\n").last { $0.contains("restart clinic/ada") }
+            try await shell.apus(
+                try #require(advice).split(separator: " ").dropFirst().joined(separator: " "))
+            #expect(try await shell.commands(of: "clinic/ada") == ["restart"])
         }
     }
 

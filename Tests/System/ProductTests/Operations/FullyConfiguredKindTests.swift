@@ -108,17 +108,18 @@ struct FullyConfiguredKindTests {
         (#"queues send vault a --queue jobs --body "stuck""#, ("run.status", "retrying")),
         ("runs stuck", nil), ("runs retry vault a", ("run.status", "retrying")),
         ("queues skip vault a", ("queues.letters", "1")),
-        ("queues redeliver vault a --queue letters", ("run.status", "retrying")),
+        ("queues redeliver vault a --queue letters --repeat *", ("run.status", "retrying")),
         ("runs complete vault a", ("run.status", "waiting")),
         ("runs pause vault a", ("run.status", "paused")), ("runs resume vault a", ("run.status", "waiting")),
         (#"queues send vault a --queue jobs --body "stuck""#, ("run.status", "retrying")),
         ("runs fail vault a", nil), ("runs recover vault a", nil),
         ("runs owed vault a", nil), ("runs resolve vault a --all --reason unused", nil),
-        ("runs rewind vault a --to open --yes", nil), ("runs restart vault a", nil),
+        ("runs rewind vault a --to open --repeat * --messages redeliver --yes", nil),
+        ("runs restart vault a --repeat * --messages redeliver", nil),
         ("runs show vault a", nil), ("runs save @/runs", nil),
         ("runs cancel vault a --rollback", ("run.status", "cancelled")),
         ("!runs await vault a", nil), ("!runs watch vault a", nil),
-        ("actors delete vault a --yes", ("error.code", "not_found")),
+        ("actors delete vault a --abandon --yes", ("error.code", "not_found")),
     ]
 
     @Test("Every command works, whether the actor is awake or hibernated", arguments: [false, true])

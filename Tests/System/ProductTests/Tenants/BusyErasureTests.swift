@@ -39,7 +39,9 @@ struct BusyErasureTests {
         }
 
         func erase(_ tenant: String) async throws {
-            try await apus("actors", "delete", "--key", tenant + "/%", "--until-gone", "--yes")
+            try await apus(
+                "actors", "delete", "--no-rollback", "--abandon", "--key", tenant + "/%", "--until-gone",
+                "--yes")
         }
 
         func count(_ query: String) async throws -> Int? {
@@ -87,7 +89,9 @@ struct BusyErasureTests {
     func otherFiltersDoNotPause() async throws {
         try await withShop { shop in
             try await shop.open(tenant: "one")
-            try await shop.apus("actors", "delete", "--kind", "consignment", "--status", "sleeping", "--yes")
+            try await shop.apus(
+                "actors", "delete", "--no-rollback", "--abandon", "--kind", "consignment", "--status",
+                "sleeping", "--yes")
             #expect(shop.ledger.count { $0 == "express 0" } == 3)
             #expect(shop.ledger.contains("compensate charge 0"))
         }
@@ -100,7 +104,7 @@ struct BusyErasureTests {
             let ledger: [String] = shop.ledger
             let kinds: [String] = ["basket", "consignment", "purchase", "shopper"].flatMap { ["--kind", $0] }
             let plan: [String] = usesPlan ? ["--plan", shop.deployment.newPath()] : []
-            let command: [String] = ["actors", "delete"] + kinds + plan
+            let command: [String] = ["actors", "delete", "--no-rollback", "--abandon"] + kinds + plan
             try await shop.world.runCLI(command, port: shop.deployment.ports[0])
             #expect(try await shop.count("status=paused") == 0)
             try await shop.world.runCLI(command + ["--yes"], port: shop.deployment.ports[0])
@@ -151,8 +155,11 @@ struct BusyErasureTests {
             try await shop.apus("runs", "pause", "basket/one/held", "--reason", "an audit")
             // An interrupted command has paused all runs, and deleted some children.
             try await shop.apus("runs", "pause", "--key", "one/%", "--reason", "the actor is being deleted")
-            try await shop.apus("actors", "delete", "consignment/one/basket-awaitsChild-0", "--yes")
-            try await shop.apus("actors", "delete", "consignment/one/chat-0", "--yes")
+            try await shop.apus(
+                "actors", "delete", "--no-rollback", "--abandon", "consignment/one/basket-awaitsChild-0",
+                "--yes")
+            try await shop.apus(
+                "actors", "delete", "--no-rollback", "--abandon", "consignment/one/chat-0", "--yes")
             for name in ["kept", "held"] { try await shop.apus("actors", "keep", "basket/one/\(name)") }
             let ledger: [String] = shop.ledger
 

@@ -197,7 +197,7 @@ test("the Enter key that opens a dialog does not confirm it", async context => {
   await request("order/a", "PUT")
   await page.evaluate(`location.hash = "#/actors/order/a"`)
   await request("order/a/queues/approval", "POST", { body: { approved: true }, delayMs: 3_600_000 })
-  const dialogs = { "Cancel run…": "Preview: ", "Pause…": "Interrupts", "Delete…": /deleted; .*message/ }
+  const dialogs = { "Cancel run…": "Preview: ", "Pause…": "Interrupts", "Delete…": /deleted\s[^]*message/ }
   for (const [button, text] of Object.entries(dialogs)) {
     await page.press(button)
     await page.shows(text)

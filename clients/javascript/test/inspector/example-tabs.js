@@ -56,7 +56,7 @@ export const exampleTabs = {
     async reveal(page, actor) {
       const eventCount = () => page.evaluate("document.querySelectorAll('actor-events json-view').length")
       await until("the tab shows the retained event", eventCount)
-      await actor.restart()
+      await actor.restart({ repeat: ["*"] })
       await actor.awaitRun()
       await until("the tab shows the events of the new run", async () => await eventCount() >= 4)
     },

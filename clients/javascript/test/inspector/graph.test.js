@@ -109,7 +109,8 @@ for (const command of ["rewind", "restart"]) {
       async () => (await request(address)).run.activity?.type === "message")
     await request(address, "PUT")
     await waitsForSignature()
-    cli("runs", command, address, "--yes", ...command === "rewind" ? ["--to", "charge-card"] : [])
+    cli("runs", command, address, "--yes", "--repeat", "*",
+      ...command === "rewind" ? ["--to", "charge-card"] : [])
     await waitsForSignature()
     await request(`${address}/cancel`, "POST", { rollback: true })
     await visit(address)

@@ -193,7 +193,7 @@ test("a bulk command changes only the confirmed runs, and lists those that it sk
   await page.press("Cancel run…", ".menu")
   await page.shows("Cancel 2 runs")
   await ask(actor("order/bulk-3"), "PUT")
-  await ask(`${actor("order/bulk-2")}/restart`, "POST")
+  await ask(`${actor("order/bulk-2")}/restart`, "POST", { repeat: ["*"], messages: "redeliver" })
   await page.click("dialog button.grave")
   await page.shows("1 changed, 0 unchanged, 0 failed, 1 skipped")
   await page.shows("order/bulk-2: skipped")
@@ -320,7 +320,15 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
     ["Restart", "checkout", "waiting"], ["Recover", "orderProcessor", "completed"],
   ]) {
     await page.press(`${command}…`, `.problems tr:has(a[href*="${kind}/declined"])`)
-    if (command === "Restart") await page.shows("1 message redelivered")
+    if (command === "Restart") {
+      await page.shows("1 message redelivered")
+      assert.ok(await page.evaluate("document.querySelector('dialog button.grave').disabled"))
+      await page.evaluate(`{
+        const choice = document.querySelector("dialog select[name=messages]")
+        choice.value = "redeliver"
+        choice.dispatchEvent(new Event("change"))
+      }`)
+    }
     await page.press(`${command} 1`, "dialog")
     await page.shows(`${command} 1 of 1: 1 changed`)
     await until(`${kind} is ${status}`,
@@ -329,7 +337,8 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
 
   const bars = () => page.evaluate("document.querySelectorAll('.chart rect').length")
   const barsBefore = await until("the charts have bars", bars)
-  await ask(`${actor("orderProcessor/declined")}/rewind`, "POST", { step: "fulfill", by: "Ada" })
+  await ask(`${actor("orderProcessor/declined")}/rewind`, "POST",
+    { step: "fulfill", repeat: ["*"], by: "Ada" })
   await page.evaluate("location.hash = '#/actors/orderProcessor/declined'")
   await page.shows(/Recovered.* at [^]*Rewound by Ada at/)
   await until("each of the three steps has both marks",

@@ -22,7 +22,7 @@ export async function startPurchases(nodes) {
   for (const key of ["paid", "kept", "refunded", "owed"]) await ask(urlOf(key), "PUT")
   await ask(`${urlOf("paid")}/queues/signatures`, "POST", { body: "Ada" })
   await reaches("kept", run => run.activity?.type === "message")
-  await ask(`${urlOf("kept")}/cancel`, "POST", { by: "Maya" })
+  await ask(`${urlOf("kept")}/cancel`, "POST", { rollback: false, by: "Maya" })
   await reaches("paid", run => run.status === "completed")
   await reaches("refunded", run => run.status === "failed")
   await reaches("owed", run => run.owedRollbacks === 1 && run.error?.message.includes("expired"))

@@ -4,6 +4,17 @@ import { join } from "node:path"
 import { begin } from "./children.js"
 import { until } from "./until.js"
 
+/**
+ * Returns a script that clicks an element. Like an operator, it reads a dialog's plan before it confirms.
+ * @param {string} name of the script's variable that has the element
+ * @returns {string}
+ */
+const clickWhenReady = name => `
+  const isLoading = document.querySelector("dialog .plan")?.textContent.startsWith("Loading")
+  const isReady = Boolean(${name}) && !(isLoading && ${name}.matches("dialog [data-confirms]"))
+  if (isReady) ${name}.click()
+  isReady`
+
 /** A Chromium without a window, driven over its own protocol through a pipe. */
 export class Chromium {
   #nextID = 1
@@ -127,8 +138,7 @@ export class Page {
     return until(`the page has the button ${text}`, () => this.evaluate(`{
       const button = [...document.querySelectorAll(${JSON.stringify(`${within} button`)})]
         .find(button => button.textContent === ${JSON.stringify(text)})
-      button?.click()
-      Boolean(button)
+      ${clickWhenReady("button")}
     }`).catch(() => false), () => this.text)
   }
 
@@ -139,8 +149,7 @@ export class Page {
   click(selector) {
     return until(`the page has ${selector}`, () => this.evaluate(`{
       const element = document.querySelector(${JSON.stringify(selector)})
-      element?.click()
-      Boolean(element)
+      ${clickWhenReady("element")}
     }`), () => this.text)
   }
 

@@ -52,9 +52,25 @@ class AsyncActor:
         """Returns the actor's state and its run's status, without creating or waking the actor."""
         return decode(await self._session.fetch(self._read("GET", "", timeout)), ActorInfo)
 
-    async def destroy(self, *, timeout: float | None = None, idempotency_key: str | None = None) -> None:
-        """Deletes the actor and all of its data."""
-        await self._session.fetch(self._change("DELETE", "", timeout, idempotency_key))
+    async def destroy(
+        self,
+        *,
+        rollback: Literal[False] | None = None,
+        abandon: bool = False,
+        timeout: float | None = None,
+        idempotency_key: str | None = None,
+    ) -> None:
+        """Deletes the actor and all of its data.
+
+        The node refuses to discard the rollbacks of an unfinished run without `rollback=False`, and the owed
+        ones without `abandon=True`.
+        """
+        if rollback is None and not abandon:
+            request = self._change("DELETE", "", timeout, idempotency_key)
+        else:
+            body = {"includeKept": True, "rollback": rollback, "abandon": abandon}
+            request = self._post("/delete", body, timeout, idempotency_key)
+        await self._session.fetch(request)
 
     async def call(
         self,
@@ -127,9 +143,9 @@ class AsyncActor:
         document = await self._session.fetch(replace(request, is_poll=True))
         return decode(document.get("output"), returns)
 
-    async def cancel(self, *, rollback: bool = False, timeout: float | None = None) -> CommandResult:
-        """Cancels the run. With `rollback`, its completed steps are compensated."""
-        request = self._post("/cancel", {"rollback": rollback}, timeout, None)
+    async def cancel(self, *, rollback: bool | None = None, timeout: float | None = None) -> CommandResult:
+        """Cancels the run. If it has rollbacks, `rollback` must say whether to run or to discard them."""
+        request = self._post("/cancel", {} if rollback is None else {"rollback": rollback}, timeout, None)
         return decode(await self._session.fetch(request), CommandResult)
 
     def events(
