@@ -116,7 +116,7 @@ extension ActorError.Code {
         "message.too_many", 413, "Spread the messages across several turns.")
     /// A value has too many levels of nested arrays and objects.
     public static let tooDeep = Self("message.too_deep", 413, "Flatten the value.")
-    /// The name, interval, cron expression or time zone is invalid, or the schedule would never fire.
+    /// The name or rule is invalid, the schedule would never fire, or the kind declares that name.
     public static let scheduleInvalid = Self(
         "schedule.invalid", 400, "Correct the value named in the message.")
     /// A schedule without a name would replace another one of its action.

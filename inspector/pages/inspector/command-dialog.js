@@ -78,7 +78,7 @@ export async function openCommand(actor, name, values, known) {
       outcome = { answer: { value } }
       if (!dialog.isOpen()) keepNotice(`${label} has finished. ${summary(name, value)}`)
       // The dialog stays open only to show an action's result.
-      else if (name !== "call") {
+      else if (name !== "call" && name !== "callInternal") {
         dialog.close()
         announce(summary(name, value))
       }
@@ -215,7 +215,7 @@ const membersOf = (name, types) => ({ send: types?.queues, call: types?.actions 
 
 /** What the message or the input begins as; undefined if there is to be none. */
 function draftFor(name, typed, types, known) {
-  if (name === "complete") return begin(undefined, undefined)
+  if (name === "complete" || name === "callInternal") return begin(undefined, undefined)
   if (name === "correct") return begin(undefined, typed.body)
   const members = membersOf(name, types)
   const schema = members ? members.get(typed.queue ?? typed.action) : types?.input
@@ -233,7 +233,7 @@ function summary(name, answer) {
     call: () => `Result: ${brief(format(answer ?? null), 200)}`,
     delete: () => answer?.changed === false ? `No change: ${answer.detail}.` : "The actor was deleted.",
     create: () => answer ? "The actor was created." : "The actor already exists.",
-  }[name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
+  }[name === "callInternal" ? "call" : name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
   return say()
 }
 

@@ -9,6 +9,8 @@ const labels = {
   action: "Action", body: "Message", by: "Your name (stored with the run)",
   confirm: "To confirm, type the address above", delay: "Delay in seconds", input: "Input",
   priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
+  auditReason: "Reason (stored in the audit log)",
+  missedTime: "Missed time, such as 2027-01-31T23:59Z (optional)",
   step: "Step", to: "Original queue",
   rollback: "Roll back completed steps first, in reverse order",
   resume: "Resume the run afterward", result: "Result",

@@ -85,6 +85,14 @@ export const commands = {
     fields: ["action", "input"], scope: "call",
     perform: (actor, { action, input }) => actor.call(action, input),
   },
+  callInternal: {
+    title: "Call an internal action",
+    says: "Calls an action that clients cannot call, for example to correct the state. "
+      + "The audit log records the call with your reason.",
+    fields: ["action", "input", "auditReason"], isGrave: true,
+    perform: (actor, { action, input, auditReason }) =>
+      actor.call("apus:call-internal", { action, input, reason: auditReason }),
+  },
   pause: {
     title: "Pause",
     says: "Interrupts the current attempt without using a retry, and starts no new operations. "
@@ -215,10 +223,14 @@ export const commands = {
   },
   runSchedule: {
     title: "Run schedule",
-    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues.",
-    fields: ["schedule", "repeatChanges", "reason", "by"], fits: [],
-    perform: (actor, { schedule, repeatChanges, ...values }) =>
-      actor.call("apus:run-schedule", { ...who(values), schedule, repeatChanges }),
+    says: "Starts the schedule's action now, or with the date and key of a missed time. "
+      + "The schedule keeps its due time, and a pause continues.",
+    fields: ["schedule", "missedTime", "repeatChanges", "reason", "by"], fits: [],
+    perform: (actor, { schedule, missedTime, repeatChanges, ...values }) => {
+      const input = { ...who(values), schedule, repeatChanges }
+      return missedTime?.trim() ? actor.call("apus:run-missed-time", { ...input, for: missedTime.trim() })
+        : actor.call("apus:run-schedule", input)
+    },
   },
   cancelMessage: {
     title: "Cancel message",

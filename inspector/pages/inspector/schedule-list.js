@@ -12,6 +12,7 @@ import { brief, clock, duration, isInternal } from "./words.js"
  * @property {string} [comes]
  * @property {string} [timeZone]
  * @property {string} [next]
+ * @property {boolean} [declared] whether the schedule comes from its kind's declarations
  * @property {{ at: string, by?: string, reason?: string }} [paused]
  * @property {{ status: string, startedAt: string, reason?: string }} [last]
  *
@@ -41,14 +42,15 @@ export function scheduleTable(schedules, open, { namesActors = false } = {}) {
 
 /** @param {Schedule} schedule @param {Opener} open @param {boolean} namesActor */
 function row(schedule, open, namesActor) {
-  const { actor, name, action, comes, timeZone, next, paused, last } = schedule
+  const { actor, name, action, comes, timeZone, next, declared, paused, last } = schedule
   const now = Date.now()
   const toggle = paused ? ["resumeSchedule", "Resume"] : ["pauseSchedule", "Pause"]
   const others = next ? [toggle, ["unschedule", "Cancel"]] : [["unschedule", "Dismiss"]]
   return h("tr", { key: `${addressOf(actor)} ${name}` },
     namesActor && h("td.address", h("a", { href: toActor(actor, { view: "state" }) }, addressOf(actor))),
     h("td.cause", h("b", name), ` calls ${action}`,
-      h("div.message", [comes && readable(comes), timeZone].filter(Boolean).join(", "))),
+      h("div.message", [comes && readable(comes), timeZone, declared && "declared by the kind"]
+        .filter(Boolean).join(", "))),
     h("td.cause", nextTime(schedule, now)),
     h("td.cause", last ? [badge(last.status), ` ${clock(last.startedAt, now)}`] : "no outcome yet",
       last?.reason && h("div.message", brief(last.reason, 400))),

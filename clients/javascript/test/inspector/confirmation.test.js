@@ -155,7 +155,7 @@ test("no control other than a confirmation sends a change, on any page or dialog
   assert.deepEqual(await snapshot(), initial)
   const expected = ["Call an action", "Cancel run", "Complete rollback", "Correct and redeliver", "Create",
     "Delete", "Fail step", "Purge queue", "Recover", "Resolve", "Restart", "Rewind to a step", "Run schedule",
-    "Skip message"]
+    "Skip message", "Call an internal action"]
   assert.deepEqual(expected.filter(title => !titles.includes(title)), [])
 
   // As a control, a confirmation is detected.
@@ -190,6 +190,25 @@ test("a confirmed call is sent once, whatever happens to its dialog and its resu
   await page.evaluate("location.hash = '#/cluster'")
   await page.shows("single node")
   assert.equal(changes.length, 1, String(changes))
+})
+
+test("an internal call is recorded with its reason", async context => {
+  const { page, request } = await open(context, "example-node")
+  await request("counter/a", "PUT")
+  await page.evaluate(`location.hash = "#/actors/counter/a"`)
+  await page.press("Call an internal action…")
+  await page.shows("stored in the audit log")
+  for (const [selector, text] of [
+    ["[name=action]", "increment"], ["textarea", "2"], ["[name=auditReason]", "ticket 812"],
+  ]) {
+    await page.evaluate(`Object.assign(document.querySelector("dialog ${selector}"), { value: "${text}" })
+      .dispatchEvent(new Event("input"))`)
+  }
+  await page.press("Call an internal action", "dialog")
+  await page.shows("Prepare another call")
+  const { entries } = await page.evaluate(`fetch("/audit").then(response => response.json())`)
+  assert.equal(entries.at(-1).reason, "ticket 812")
+  assert.equal((await request("counter/a")).state.count, 2)
 })
 
 test("the Enter key that opens a dialog does not confirm it", async context => {
