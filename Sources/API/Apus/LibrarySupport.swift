@@ -10,6 +10,32 @@ package protocol CleanupHook: Sendable {
     func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
     /// Whether the actor is waiting for human approval. If so, the retention policy does not delete it.
     func awaitsApproval(in db: Database) throws -> Bool
+    /// Throws if the run is working on the library's data, so that the database must not be replaced.
+    func requireIdle(in db: Database) throws(ActorError)
+    /// Fails the unfinished work in a restored or imported database, because it may have been done since.
+    func failUnfinishedWork<Definition>(_ turn: inout Turn<Definition>) throws
+}
+
+/// Calls the `CleanupHook`s for the replacement of a database. Neither method uses the actor's state, so the
+/// instance need not have loaded it. Call both inside a turn.
+package protocol ReplacementHooks {
+    func requireIdle() throws(ActorError)
+    func failUnfinishedWork(now: Timestamp) throws -> TurnEffects
+}
+
+extension TypedInstance: ReplacementHooks {
+    package func requireIdle() throws(ActorError) {
+        for hook in kind.cleanupHooks { try hook.requireIdle(in: Database(database, .read)) }
+    }
+
+    package func failUnfinishedWork(now: Timestamp) throws -> TurnEffects {
+        var turn = Turn<Definition>(
+            state: state, memory: memory, key: key, now: now, db: Database(database, .write),
+            scheduledAt: nil, caller: nil, instance: self, scheduleNumber: 0)
+        for hook in kind.cleanupHooks { try hook.failUnfinishedWork(&turn) }
+        if let failure = turn.deferredError { throw failure }
+        return turn.effects
+    }
 }
 
 /// Gives a turn access to the actor's queued messages.
@@ -186,6 +212,18 @@ extension Turn {
         var post = OutgoingPost(oneWay: try OutgoingCall(call, of: target))
         post.isAwaitedByRollback = false
         effects.posts.append(post)
+    }
+
+    /// Sends a message to one of the actor's queues, for a `CleanupHook`, which has no key path to it.
+    package mutating func send<Body, Reply>(_ body: Body, toDeclared queue: QueueOf<Body, Reply>) throws {
+        let members = DeclarationTable<Definition.Queues>.shared.members
+        guard let member = members.first(where: { $0.declared.identity === queue.identity }) else {
+            throw ActorError.internalError
+        }
+        effects.messages.append(
+            OutgoingMessage(
+                queue: member.name, body: try PayloadCoding.encode(body), rules: queue.rules, delay: .zero,
+                options: MessageOptions()))
     }
 
     /// Increments the metric for `event` if the turn succeeds.

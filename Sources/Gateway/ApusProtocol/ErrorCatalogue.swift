@@ -72,10 +72,10 @@ extension ActorError.Code {
     /// A step that cannot be retried is in progress.
     public static let notPausable = Self(
         "actor.not_pausable", 409, "Repeat the command after the step finishes.")
-    /// The actor is not parked, another restore has started, or the saved image is invalid.
+    /// The actor cannot be restored now, or the saved image is invalid.
     public static let notRestorable = Self(
         "actor.not_restorable", 409,
-        "Check the backup with `apus backup verify`, then run `apus actors restore` again.")
+        "Follow the message's advice, or check the backup with `apus backup verify`.")
     /// A restore of this actor was interrupted.
     public static let halfRestored = Self("actor.half_restored", 409, "Run `apus actors restore` again.")
     /// The actor threw an error that is not an `ActorError`, or the node failed internally.

@@ -81,7 +81,7 @@ extension Steering.Command {
 
     /// Writes one chunk of the data that replaces a parked or missing actor.
     /// - Parameters:
-    ///   - piece: The chunk, in base64.
+    ///   - piece: The result of `ActorImage.piece(for:)`.
     ///   - source: The origin of the data, which must be the same for all chunks.
     package static func restore(piece: String, source: String) -> Self {
         Self(.restore(piece: piece, source: source))

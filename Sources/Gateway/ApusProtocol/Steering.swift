@@ -201,5 +201,7 @@ extension Steering {
     /// The prefix of an actor's park reason while the actor is being restored. `restoredPrefix` replaces it
     /// after the last chunk is written.
     package static let restoringPrefix = "its restore has not ended: "
+    /// Replaces `restoringPrefix` if the actor keeps its run.
+    package static let restoringDataPrefix: String = restoringPrefix + "data of "
     package static let restoredPrefix = "it is restored and not released: "
 }

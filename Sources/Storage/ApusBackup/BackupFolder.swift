@@ -66,7 +66,7 @@ package struct BackupFolder: Sendable {
         if !replaced.isEmpty {
             let location: String = store.path(ReplacedImages.directory)
             places.append(
-                "\(location), with the data that `apus actors restore` replaced; delete it yourself")
+                "\(location), with copies that `apus actors restore` saved; they expire with older backups")
         }
         for timeline in try await Timeline.all(in: store) {
             places.append(timeline.retentionNotice)

@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusServer
 import ApusStorage
+import ArgumentParser
 import Foundation
 import Logging
 import TestSupport
@@ -29,7 +30,6 @@ private struct Ledger: DurableActor {
                 _ = try turn.db.execute("INSERT INTO entry VALUES(randomblob(\(entry.body)))")
             }
             if entry.body == 0 { _ = try await loop.next("hold", from: \.unread) }
-            if entry.body == 1 { for name in ["a", "b"] { _ = try await loop.next(name, from: \.unread) } }
             try await entry.complete(name)
         }
     }
@@ -40,11 +40,6 @@ private struct Meter: DurableActor {
     struct State: DurableState { var ticks = 0 }
     struct Queues: Declarations { let stop = Queue<Int>() }
     struct Actions: Declarations {
-        let tick = AsyncAction<NoInput, NoOutput> { (context, _) -> Void in
-            try await context.turn { $0.state.ticks += 1 }
-        }
-        let plan = Action<NoInput, NoOutput> { (turn, _) -> Void in turn.schedule(after: .zero) { $0.tick() }
-        }
         let tickAndWait = AsyncAction<NoInput, NoOutput> { context in
             try await context.turn { $0.state.ticks += 1 }
             _ = try await context.wait(within: .seconds(50)) { $0.ticks > 1 }
@@ -58,27 +53,7 @@ private struct Meter: DurableActor {
     }
 }
 
-/// Receives a bid in a `race` branch, and fails if the bid is negative.
-private struct Sale: DurableActor {
-    struct Queues: Declarations {
-        let bids = Queue<Int>(deadLetter: "refused"), refused = Queue<Int>(), close = Queue<Int>()
-    }
-
-    func run(_ workflow: inout Workflow<Self>) async throws {
-        _ = try await workflow.next("open", from: \.close)
-        _ = try await workflow.race(
-            "race",
-            Branch<Self, Int>("bid") { branch in
-                let bid = try await branch.next("take", from: \.bids).body
-                if bid < 0 { throw ActorError("refused", "the bid is negative") }
-                return bid
-            })
-        _ = try await workflow.next("close", from: \.close)
-    }
-}
-
 private struct RestoreKinds: Registry {
-    let sale = Sale()
     let ledger = Ledger()
     let meter = Meter()
 }
@@ -104,9 +79,26 @@ final class ActorRestoreTests {
     }
 
     private var restore: ActorRestore {
-        ActorRestore(
+        var restore = ActorRestore(
             address: address, node: NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)),
             folder: BackupFolder(path: scratchDirectory + "/backups"), operatorName: "ann")
+        restore.repeats = ["*"]
+        return restore
+    }
+
+    /// Restores an image as the command does, and returns whether the actor stays parked.
+    @discardableResult
+    private func apply(_ image: ActorImage) async throws -> Bool {
+        try await restore.apply(image, restore.scope(for: image), from: "then").staysParked
+    }
+
+    private func undo() async throws {
+        _ = try await restore.apply(restore.savedImage().image, .data, from: "before", isUndo: true)
+    }
+
+    private func runCommand(_ options: String...) async throws {
+        let location: [String] = ["--node", "\(restore.node.location)", "--from", restore.folder.path]
+        try await ActorsCommand.Restore.parse(["\(address)", "--yes"] + location + options).run()
     }
 
     @discardableResult
@@ -146,12 +138,12 @@ final class ActorRestoreTests {
         try await addLedgerEntry(bytes: 100_000, key: "later")
         try await performRequest(.send(queue: "unread", body: Payload("2")))
         let after = try await restore.node.downloadDatabase(of: address)
-        #expect(try await restore.apply(image, from: "then") == false)
+        #expect(try await apply(image) == false)
         try await addLedgerEntry(bytes: 100_000, key: "later")
         #expect(try await noteCount() == 3)
         #expect(try await restore.node.downloadDatabase(of: address).hashValue == before.hashValue)
         #expect(try await backUp().items.count { $0.space == .message } == 2)
-        _ = try await restore.apply(restore.replacedImage(), from: "before")
+        try await undo()
         #expect(try await restore.node.downloadDatabase(of: address).hashValue == after.hashValue)
         try await addLedgerEntry()
         #expect(try await noteCount() == 5)
@@ -163,11 +155,97 @@ final class ActorRestoreTests {
         let name = try await addLedgerEntry(key: key)
         let image = try await backUp()
         try await performRequest(.destroy)
-        _ = try await restore.apply(image, from: "then")
+        try await apply(image)
         #expect(try await addLedgerEntry() == name)
         #expect(try await noteCount() == 2)
-        _ = try await restore.apply(restore.replacedImage(), from: "before")
+        let failure = await #expect(throws: OperatorFailure.self) { try await self.undo() }
+        #expect("\(String(describing: failure))".contains("apus actors delete"))
+        #expect(try await noteCount() == 2)
+        try await node.stop()
+    }
+
+    @Test("D330: the run and the queues of an existing actor do not move")
+    func runAndQueuesStay() async throws {
+        try await addLedgerEntry()
+        try await performRequest(.send(queue: "unread", body: Payload("1")))
+        let image = try await backUp()
+        try await performRequest(.steer(Steering(.purge(queue: "unread"))))
+        try await performRequest(
+            .request(queue: "entries", body: Payload("0"), timeoutMillis: 0), key: "held")
+        while try await noteCount() != 2 { await Task.yield() }
+        try await performRequest(.steer(Steering(.pause(reason: "repair"))))
+        let before = try await backUp()
+        try await apply(image)
+        let after = try await backUp()
+        #expect(after.items.filter { $0.space != .page } == before.items.filter { $0.space != .page })
+        #expect(after.limited(to: .data).items == image.limited(to: .data).items)
+        #expect(after.run?.status == .paused)
+        try await performRequest(.steer(Steering(.resume)))
+        try await performRequest(.send(queue: "unread", body: Payload("2")))
+        try await performRequest(
+            .request(queue: "entries", body: Payload("0"), timeoutMillis: 20_000), key: "held")
+        #expect(try await noteCount() == 1)
+        try await node.stop()
+    }
+
+    @Test("D330: a deleted actor returns with unfinished work only if the command accepts that")
+    func unfinishedWorkNeedsAcceptance() async throws {
+        try await addLedgerEntry()
+        let image = try await backUp()
+        try await performRequest(.destroy)
+        await #expect(throws: (any Error).self) { try await self.runCommand() }
+        var unaccepted = restore
+        unaccepted.repeats = []
+        await #expect(throws: OperatorFailure.self) {
+            try await unaccepted.apply(image, .whole, from: "then")
+        }
         await #expect(throws: ActorError.notFound(address)) { try await self.performRequest(.describe) }
+        #expect(try await restore.folder.store.list("replaced").isEmpty)
+        try await runCommand("--repeat", "*")
+        #expect(try await noteCount() == 1)
+        try await node.stop()
+    }
+
+    @Test("A deleted actor without unfinished work needs no acceptance")
+    func endedActorNeedsNoAcceptance() async throws {
+        address = try #require(ActorAddress(path: "meter/a"))
+        try await performRequest(.send(queue: "stop", body: Payload("1")))
+        let ended = try await performRequest(.awaitRun)
+        _ = try await backUp()
+        try await performRequest(.destroy)
+        try await runCommand()
+        #expect(try await performRequest(.awaitRun) == ended)
+        try await node.stop()
+    }
+
+    @Test("The interrupted restore of a deleted actor continues as a whole one, and keeps new messages")
+    func wholeRestoreIsResumed() async throws {
+        let name = try await addLedgerEntry()
+        try await performRequest(.send(queue: "unread", body: Payload("1")))
+        let image = try await backUp()
+        try await performRequest(.destroy)
+        var broken = image
+        broken.items.append(.init(.history, id: [], body: []))
+        await #expect(throws: OperatorFailure.self) { try await self.apply(broken) }
+        try await performRequest(.send(queue: "unread", body: Payload("2")))
+        #expect(try await restore.scope(for: image) == .whole)
+        try await apply(image)
+        #expect(try await addLedgerEntry() == name)
+        #expect(try await backUp().items.count { $0.space == .message } == 2)
+        try await node.stop()
+    }
+
+    @Test("The name of a saved copy reaches past a second restore")
+    func savedCopyHasAName() async throws {
+        try await addLedgerEntry()
+        let image = try await backUp()
+        try await addLedgerEntry()
+        let first = try #require(try await restore.apply(image, .data, from: "then").savedCopy)
+        try await apply(image)
+        try await runCommand("--at", first.name)
+        #expect(try await noteCount() == 2)
+        try await runCommand("--undo")
+        #expect(try await noteCount() == 1)
         try await node.stop()
     }
 
@@ -182,10 +260,13 @@ final class ActorRestoreTests {
             }
             return nil
         }
-        let pieces = image.chunks.map { Data($0.encoded()).base64EncodedString() }
+        let pieces = image.limited(to: .data).chunks.map { $0.piece(for: .data) }
         #expect(await refusal(.restore(piece: pieces[0], source: "a")) == "not_restorable")
         #expect(await refusal(.park(reason: "")) == nil)
-        #expect(await refusal(.restore(piece: "AQE=", source: "a")) == "not_restorable")
+        #expect(await refusal(.restore(piece: "data:AQE=", source: "a")) == "not_restorable")
+        #expect(
+            await refusal(.restore(piece: image.chunks[0].piece(for: .whole), source: "a"))
+                == "not_restorable")
         #expect(await refusal(.restore(piece: pieces[0], source: "a")) == nil)
         try await node.stop()
         node = try await Self.start(scratchDirectory)
@@ -193,24 +274,8 @@ final class ActorRestoreTests {
         let failure = await #expect(throws: OperatorFailure.self) { try await self.backUp() }
         #expect("\(String(describing: failure))".contains("only partly restored"))
         #expect(await refusal(.restore(piece: pieces[1], source: "b")) == "not_restorable")
-        _ = try await restore.apply(image, from: "then")
+        try await apply(image)
         #expect(try await noteCount() == 1)
-        try await node.stop()
-    }
-
-    @Test("W31: a later message that was taken and not completed is delivered again")
-    func uncompletedMessageIsRedelivered() async throws {
-        let name = try await addLedgerEntry()
-        let image = try await backUp()
-        try await performRequest(
-            .request(queue: "entries", body: Payload("0"), timeoutMillis: 0), key: "held")
-        while try await noteCount() != 2 { await Task.yield() }
-        _ = try await restore.apply(image, from: "then")
-        try await performRequest(.send(queue: "unread", body: Payload("1")))
-        let again = ActorRequest.Operation.request(
-            queue: "entries", body: Payload("0"), timeoutMillis: 20_000)
-        #expect(try await performRequest(again, key: "held") == name)
-        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
@@ -219,13 +284,13 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         let image = try await backUp()
         try await addLedgerEntry()
-        _ = try await restore.apply(image, from: "then")
-        var broken = try await restore.replacedImage()
-        broken.items.append(.init(.history, id: [], body: []))
+        try await apply(image)
+        var broken = try await restore.savedImage().image
+        broken.items.append(.init(.page, id: PageItems.id(of: 1), body: []))
         await #expect(throws: OperatorFailure.self) {
-            try await self.restore.apply(broken, from: "before", isUndo: true)
+            try await self.restore.apply(broken, .data, from: "before", isUndo: true)
         }
-        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        try await undo()
         #expect(try await noteCount() == 2)
         try await node.stop()
     }
@@ -235,92 +300,17 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         let image = try await backUp()
         try await addLedgerEntry()
-        _ = try await restore.apply(image, from: "then")
+        try await apply(image)
         try await performRequest(.steer(Steering(.park(reason: "by hand"))))
-        var broken = try await restore.replacedImage()
+        var broken = try await restore.savedImage().image
         broken.head?.state = []
         for _ in 0..<3 {
             await #expect(throws: OperatorFailure.self) {
-                try await self.restore.apply(broken, from: "before", isUndo: true)
+                try await self.restore.apply(broken, .data, from: "before", isUndo: true)
             }
         }
-        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        try await undo()
         try await performRequest(.steer(Steering(.release)))
-        #expect(try await noteCount() == 2)
-        try await node.stop()
-    }
-
-    @Test("A message of a plain queue that the current iteration has taken is queued again")
-    func messageInProgressIsRequeued() async throws {
-        try await performRequest(.send(queue: "entries", body: Payload("1")))
-        while try await noteCount() != 1 { await Task.yield() }
-        let image = try await backUp()
-        try await performRequest(.send(queue: "unread", body: Payload("1")))
-        while try await backUp().items.contains(where: { $0.space == .message }) {}
-        try await performRequest(.steer(Steering(.park(reason: "wrong"))))
-        #expect(try await restore.apply(image, from: "then"))
-        #expect(try await backUp().items.count { $0.space == .message } == 1)
-        try await node.stop()
-    }
-
-    private func waitForDescription(_ text: String) async throws {
-        try await waitUntil("a description with \(text)", within: .seconds(300)) {
-            guard case .document(let found) = try await performRequest(.describe) else { return false }
-            return found.text.contains(text)
-        }
-    }
-
-    @Test("A message that a finished race took is queued again")
-    func messageTakenByRaceIsRequeued() async throws {
-        address = try #require(ActorAddress(path: "sale/a"))
-        try await performRequest(.getOrCreate(input: nil))
-        let image = try await backUp()
-        for queue in ["close", "bids"] { try await performRequest(.send(queue: queue, body: Payload("1"))) }
-        while try await backUp().items.contains(where: { $0.space == .message }) {}
-        try await performRequest(.steer(Steering(.park(reason: "wrong"))))
-        _ = try await restore.apply(image, from: "then")
-        #expect(try await backUp().items.count { $0.space == .message } == 2)
-        try await node.stop()
-    }
-
-    @Test("A message that became a dead letter after the backup exists once")
-    func deadLetterIsNotDuplicated() async throws {
-        address = try #require(ActorAddress(path: "sale/a"))
-        try await performRequest(.send(queue: "bids", body: Payload("-1")))
-        let image = try await backUp()
-        try await performRequest(.send(queue: "close", body: Payload("1")))
-        try await waitForDescription(#""refused":1"#)
-        try await performRequest(.steer(Steering(.park(reason: "wrong"))))
-        _ = try await restore.apply(image, from: "then")
-        #expect(try await backUp().items.count { $0.space == .message } == 1)
-        try await node.stop()
-    }
-
-    @Test("A backup from an abandoned history does not delete newer messages")
-    func abandonedHistoryKeepsNewerMessages() async throws {
-        try await addLedgerEntry()
-        var image = try await backUp()
-        try await performRequest(.send(queue: "unread", body: Payload("1")))
-        // Simulate a backup from a diverged log: it has the current log position, but lacks the message.
-        image.head?.position = try #require(try await backUp().head?.position)
-        let failure = await #expect(throws: OperatorFailure.self) {
-            try await self.restore.apply(
-                image, from: "then", createdAt: BackupFolder.time(of: "2020-01-31T14-30-00Z"))
-        }
-        #expect("\(String(describing: failure))".contains("would delete 1 of"))
-        #expect(try await backUp().items.count { $0.space == .message } == 1)
-        #expect(try await noteCount() == 1)
-        try await node.stop()
-    }
-
-    @Test("A message that was finished after the backup is not queued again, and the preview warns of that")
-    func finishedMessageIsNotRequeued() async throws {
-        try await addLedgerEntry()
-        let image = try await backUp()
-        try await addLedgerEntry()
-        #expect(image.summary.contains { $0.contains("will not be delivered again") })
-        _ = try await restore.apply(image, from: "then")
-        try await addLedgerEntry()
         #expect(try await noteCount() == 2)
         try await node.stop()
     }
@@ -331,36 +321,17 @@ final class ActorRestoreTests {
         let image = try await backUp()
         var broken = image
         broken.head?.state = []
-        await #expect(throws: OperatorFailure.self) { try await self.restore.apply(broken, from: "then") }
+        await #expect(throws: OperatorFailure.self) {
+            try await self.restore.apply(broken, .data, from: "then")
+        }
         // After an image is rejected, the actor keeps running and there is no restore to undo.
         try await addLedgerEntry()
-        await #expect(throws: OperatorFailure.self) { try await self.restore.replacedImage() }
+        await #expect(throws: OperatorFailure.self) { try await self.restore.savedImage() }
         try await performRequest(.steer(Steering(.park(reason: "wrong"))))
-        #expect(try await restore.apply(image, from: "then"))
-        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        #expect(try await apply(image))
+        try await undo()
         try await performRequest(.steer(Steering(.release)))
         #expect(try await noteCount() == 2)
-        try await node.stop()
-    }
-
-    @Test("A message whose effects a restore removes can be sent again under its deduplication key")
-    func revertedMessageCanBeResent() async throws {
-        func send(_ body: Int, to queue: String = "entries", key: String) async throws -> ActorReply {
-            try await performRequest(
-                .send(queue: queue, body: Payload("\(body)"), options: MessageOptions(deduplicationKey: key)))
-        }
-        let older = try await send(10, key: "older")
-        try await addLedgerEntry()
-        let image = try await backUp()
-        let lost = try await send(10, key: "lost")
-        try await addLedgerEntry()
-        let queued = try await send(1, to: "unread", key: "queued")
-        _ = try await restore.apply(image, from: "then")
-        #expect(try await send(10, key: "older") == older)
-        #expect(try await send(1, to: "unread", key: "queued") == queued)
-        #expect(try await send(10, key: "lost") != lost)
-        try await addLedgerEntry()
-        #expect(try await noteCount() == 4)
         try await node.stop()
     }
 
@@ -370,35 +341,12 @@ final class ActorRestoreTests {
         try await performRequest(.steer(Steering(.keep)))
         let image = try await backUp()
         try await performRequest(.destroy)
-        _ = try await restore.apply(image, from: "then")
+        try await apply(image)
         guard case .document(let description) = try await performRequest(.describe) else {
             Issue.record("expected the actor's description")
             return
         }
         #expect(description.text.contains(#""kept":true"#))
-        try await node.stop()
-    }
-
-    @Test("A scheduled asynchronous action runs even if it reuses the number of a reverted firing")
-    func reusedFiringNumberStillRuns() async throws {
-        address = try #require(ActorAddress(path: "meter/a"))
-        func tick() async throws -> ActorReply {
-            try await performRequest(.action("plan", input: .null))
-            while case .document(let firings) = try await performRequest(.read(ListFirings())),
-                !firings.text.contains("completed")
-            {
-                await Task.yield()
-            }
-            return try await performRequest(.action("ticks", input: .null))
-        }
-        try await performRequest(.getOrCreate(input: nil))
-        let image = try await backUp()
-        #expect(try await tick() == .output(Payload("1")))
-        _ = try await restore.apply(image, from: "then")
-        #expect(try await tick() == .output(Payload("1")))
-        let warning: String = BackupCommand.Restore.repeatedFiringsWarning
-        #expect(!image.summary.contains(warning))
-        #expect(try await backUp().summary.contains(warning))
         try await node.stop()
     }
 
@@ -408,7 +356,9 @@ final class ActorRestoreTests {
         let once: ActorReply = .output(Payload("1"))
         try await performRequest(.action("planWait", input: .null))
         while try await performRequest(.action("ticks", input: .null)) != once { await Task.yield() }
-        _ = try await restore.apply(try await backUp(), from: "then")
+        let image = try await backUp()
+        try await performRequest(.destroy)
+        try await apply(image)
         var firings: String = ""
         while !firings.contains("failed") && !firings.contains("completed") {
             if case .document(let list) = try await performRequest(.read(ListFirings())) {
@@ -418,21 +368,6 @@ final class ActorRestoreTests {
         #expect(firings.contains("actor.action_interrupted"))
         #expect(try await performRequest(.action("ticks", input: .null)) == once)
         try await node.stop()
-    }
-
-    @Test("Restoring a finished run completes the requests that await it")
-    func aRestoreToAnEndedRunEndsTheWaitsForIt() async throws {
-        address = try #require(ActorAddress(path: "meter/a"))
-        try await performRequest(.send(queue: "stop", body: Payload("1")))
-        let ended = try await performRequest(.awaitRun)
-        let image = try await backUp()
-        try await performRequest(.steer(Steering(.restart(input: nil))))
-        let (replies, reply) = AsyncStream<Result<ActorReply, ActorError>>.makeStream()
-        node.host.submit(ActorRequest(target: address, operation: .awaitRun)) { reply.yield($0) }
-        _ = try await restore.apply(image, from: "then")
-        // Stop the node, so that the request fails instead of hanging if the restore did not complete it.
-        try await node.stop()
-        #expect(try await replies.first { _ in true }?.get() == ended)
     }
 
     @Test("The actor image encoding matches its golden bytes")

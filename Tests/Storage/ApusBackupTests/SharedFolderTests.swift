@@ -120,40 +120,46 @@ final class SharedFolderTests {
         try await staging.stop()
     }
 
-    @Test("D311: with two releases, an undo uses the last restore or names it", arguments: 1...20)
-    func undoNeverSkipsARestore(seed: Int) async throws {
-        var random = SplitMix64(seed: UInt64(seed))
-        let folder = BackupFolder(store: MemoryBackupStore())
+    @Test("D311: a saved copy expires once its own deployment has no older backup")
+    func savedCopiesExpireWithTheirBackups() async throws {
+        let store = MemoryBackupStore()
+        func time(ofDay day: Int) throws -> UInt64 {
+            try #require(RestorePoint.parseTime("2027-01-\(day)T00:00:00Z"))
+        }
+        for (day, timeline) in [(10, "c.2"), (14, "c.1")] {
+            let manifest = BackupManifest(
+                release: "", cluster: "c", partitions: 1, seed: "", parts: [], timeline: timeline)
+            store.write(try Array(JSONEncoder().encode(manifest)), to: "2027-01-\(day)T00-00-00Z.json")
+        }
+        func copy(_ day: Int, of timeline: String) throws -> String {
+            "ab-\(try time(ofDay: day) / 1_000)_\(timeline).actor"
+        }
+        let kept: [String] = try [copy(15, of: "c.1"), copy(12, of: "c.2"), "notes.txt"]
+        let unnamed: [String] = ["ab-1.actor", "ab-0_before_c.1_1", "ab.unfinished"]
+        for file in try kept + unnamed + [copy(12, of: "c.1"), copy(12, of: "c.3")] {
+            store.write([0], to: "replaced/" + file)
+            let modified = Date(timeIntervalSince1970: Double(try time(ofDay: 12) / 1_000_000))
+            store.files.withLock { $0["replaced/" + file]?.modifiedAt = modified }
+        }
+        try await ReplacedImages.expire(before: time(ofDay: 14), in: store)
+        #expect(Set(store.list("replaced").keys) == Set(kept + unnamed))
+        store.files.withLock { $0["2027-01-10T00-00-00Z.json"] = nil }
+        try await ReplacedImages.expire(before: time(ofDay: 14), in: store)
+        #expect(Set(store.list("replaced").keys) == [kept[0], "notes.txt"])
+    }
+
+    @Test("The copy that an earlier release saved has a name, and precedes all new copies")
+    func earlierCopiesRemainReadable() async throws {
+        let store = MemoryBackupStore()
         let address = try #require(ActorAddress(path: "note/a"))
-        let nodes = [nil, "c.1"].map {
-            UndoSource(folder: folder, address: address, cluster: "c", timeline: $0)
-        }
-        var last: (timeline: String?, image: ActorImage)?
-        for number in UInt8(1)...12 {
-            let writer = nodes[Int.random(in: 0..<2, using: &random)]
-            let images = writer.images(of: writer.timeline)
-            var image = ActorImage()
-            image.items = [ActorImage.Item(.page, id: PageItems.id(of: 1), body: [number])]
-            try await images.save(image, isUndo: false, staysParked: false)
-            if Int.random(in: 0..<4, using: &random) == 0 {
-                try await images.discardLast()
-            } else {
-                try await images.finish()
-                last = (writer.timeline, image)
-            }
-            guard let last else { continue }
-            let name = last.timeline ?? "c.earlier"
-            for node in nodes {
-                let chosen: ActorImage
-                do {
-                    chosen = try await node.image(selecting: nil) { _ in }
-                } catch {
-                    #expect(node.timeline != last.timeline && "\(error)".contains(name))
-                    chosen = try await node.image(selecting: name) { _ in }
-                }
-                #expect(chosen.encoded() == last.image.encoded())
-            }
-        }
+        let images = ReplacedImages(of: address, writer: "c.1", folder: BackupFolder(store: store))
+        let hash = String(XXH64.hash(Array("c.1/note/a".utf8)), radix: 16)
+        store.write(ActorImage().encoded(), to: "replaced/\(hash)-1.actor")
+        let earlier = try #require(try await images.copy(named: nil))
+        #expect(try await images.image(of: earlier) == ActorImage())
+        let saved = try await images.save(ActorImage(), isUndo: false, staysParked: false)
+        #expect(try await images.copy(named: nil) == saved)
+        #expect(try await images.copy(named: "saved-1") == earlier)
     }
 
     @Test("An export that fails before its first actor can be repeated with the same folder")

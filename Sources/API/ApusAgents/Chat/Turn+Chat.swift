@@ -246,6 +246,29 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
         try turn.stopSubAgents()
         try turn.releaseGrants()
     }
+
+    package func requireIdle(in db: Database) throws(ActorError) {
+        // A damaged database must remain replaceable, and no answer can continue in it.
+        let rows: [ExchangeRow] = (try? Transcript(db: db).unfinishedExchanges()) ?? []
+        guard rows.contains(where: { $0.status == .running }) else { return }
+        throw ActorError(
+            "chat_busy", "an answer is in progress; wait for it, call the action `stop`, or cancel the run")
+    }
+
+    /// The sub-agents of these answers need no stop: they have ended with the answer, or with the deleted chat.
+    package func failUnfinishedWork<Definition>(_ turn: inout Turn<Definition>) throws {
+        guard try AgentSchema.chat.exists(in: turn.db) else { return turn.report(attention: []) }
+        for row in try Transcript(db: turn.db).unfinishedExchanges() {
+            let calls: [CallKey] = try turn.interrupt(
+                row, as: .failed, error: "the chat was restored or imported before this answer ended")
+            guard row.status == .running else { continue }
+            // A deleted chat returns with the run that was producing this answer.
+            try turn.send(.stopped(exchange: row.number), toDeclared: self)
+            for call in calls { try turn.send(.callStopped(id: call.id), toDeclared: self) }
+        }
+        try turn.releaseGrants()
+        try turn.reportAttention()
+    }
 }
 
 extension Turn {
@@ -260,7 +283,7 @@ extension Turn {
 
     /// Appends to the stream of a step that is in progress.
     mutating func publish(_ event: LiveEvent, in step: MessageKey) {
-        // Reopen the stream, because a restore or a restart of the run ends all streams.
+        // Reopen the stream, because a restart of the run ends all streams.
         open(step.stream)
         append(event, to: step.stream)
     }

@@ -53,7 +53,9 @@ extension LiveActor {
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (reply, try destroyInstance(for: request, at: now))
             }
-        case .database(let use): parts.database.perform(use, about: .init(self, for: use), request, self)
+        case .database(let use):
+            let replacement: DatabaseReplacement? = use.command == .replace ? .init(of: self) : nil
+            parts.database.perform(use, about: .init(self, for: use), request, self, replacement: replacement)
         case .blob(let use): BlobService.perform(use, request, self)
         case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard handles all other operations itself.

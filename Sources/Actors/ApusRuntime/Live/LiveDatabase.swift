@@ -234,17 +234,30 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         _ purpose: BulkOptions.Purpose, stagingOver threshold: Int,
         _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> (Value, StagedChange?) {
+        let value: Value = try beginBulk(purpose, body)
+        return (value, try stageBulk(over: threshold))
+    }
+
+    /// Begins a bulk transaction with `body`. Further statements of the turn belong to it, until `stageBulk`.
+    func beginBulk<Value: Sendable>(
+        _ purpose: BulkOptions.Purpose, _ body: (ActorDatabase) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value {
         try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
             defer { if !database.isTransferring { transferDeadline.store(0, ordering: .relaxed) } }
             let options = BulkOptions(purpose) { [unowned self] in isBulkCancelled.load(ordering: .relaxed) }
             database.beginBulk(options, at: transactionContext)
-            let value = try body(database)
-            guard let staged = try database.stage(ifLargerThan: threshold) else {
-                return (value, nil)
-            }
-            isInTransaction = false
-            return (value, staged)
+            return try body(database)
         }
+    }
+
+    /// Ends the bulk transaction, and returns its change, if that is larger than `threshold`.
+    func stageBulk(over threshold: Int) throws(DatabaseError) -> StagedChange? {
+        var staged: StagedChange?
+        try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
+            staged = try database.stage(ifLargerThan: threshold)
+            if staged != nil { isInTransaction = false }
+        }
+        return staged
     }
 
     /// Interrupts a bulk transaction whose result can no longer be stored.

@@ -30,6 +30,7 @@ final class DatabasePart: ActorPart {
         var json: [UInt8]
         var isChange = false
         var staged: StagedChange?
+        var effects: TurnEffects = TurnEffects()
     }
 
     let connection: LiveDatabase
@@ -128,18 +129,21 @@ final class DatabasePart: ActorPart {
     // MARK: Requests from operators
 
     /// Performs a request in its own turn, which runs none of the actor's code.
-    /// - Parameter actor: The content of the table `apus_actor`, if a read-only query needs it.
+    /// - Parameters:
+    ///   - actor: The content of the table `apus_actor`, if a read-only query needs it.
+    ///   - replacement: The library hooks for an import, if the kind has any.
     func perform(
         _ use: DatabaseRequest, about actor: ActorRow? = nil, _ request: ShardRequest,
-        _ host: any DatabaseHost
+        _ host: any DatabaseHost, replacement: DatabaseReplacement? = nil
     ) {
         do {
             if try recoverIfInterrupted(before: request, host) { return }
+            try replacement?.requireIdle()
             let threshold = stagingThreshold(host)
             let (response, turn) = try performTurn("a database request", host) {
-                let response = try respond(to: use, about: actor, stagingOver: threshold, host)
+                let response = try respond(to: use, about: actor, stagingOver: threshold, replacement, host)
                 try ActorError.checkSize(response.json.count, "the result", limit: RecordedValue.bytesMax)
-                return (response, response.isChange ? TurnEffects() : nil)
+                return (response, response.isChange ? response.effects : nil)
             }
             let reply = Result<ActorReply, ActorError>.success(.output(Payload(response.json)))
             guard response.isChange else { return host.replyToRead(request, with: reply) }
@@ -149,8 +153,8 @@ final class DatabasePart: ActorPart {
             StagingDriver(self, host) { if $0 != nil { host.reload() } }.write(staged) { [self] result in
                 switch result {
                 case .success(let operations):
-                    deduplication.respond(
-                        to: request, with: reply, recording: RecordableTurn(operations: operations), host)
+                    let commit: RecordableTurn = turn.followed(by: RecordableTurn(operations: operations))
+                    deduplication.respond(to: request, with: reply, recording: commit, host)
                 case .failure(let error): Self.reject(request, error, host)
                 }
             }
@@ -173,7 +177,7 @@ final class DatabasePart: ActorPart {
 
     /// Recovers an interrupted change of a parked actor, which activation skips, and then repeats the
     /// request. Returns false if there is no such change.
-    private func recoverIfInterrupted(before request: ShardRequest, _ host: any DatabaseHost) throws -> Bool {
+    func recoverIfInterrupted(before request: ShardRequest, _ host: any DatabaseHost) throws -> Bool {
         guard host.isParked, try pages.stagingMarker() != nil else { return false }
         StagingDriver(self, host) { failure in
             if let failure {
@@ -192,14 +196,17 @@ final class DatabasePart: ActorPart {
     }
 
     private func respond(
-        to use: DatabaseRequest, about actor: ActorRow?, stagingOver threshold: Int, _ host: any PartHost
+        to use: DatabaseRequest, about actor: ActorRow?, stagingOver threshold: Int,
+        _ replacement: DatabaseReplacement?, _ host: any PartHost
     ) throws -> Response {
         switch use.command {
         case .describe: return Response(json: try DatabaseJSON.encode(try connection.describe()))
         case .read:
             let piece = try connection.piece(at: try DatabaseJSON.decode(use.document))
             return Response(json: try DatabaseJSON.encode(chunk: piece))
-        case .replace: return try receive(try DatabaseJSON.decode(use.document), stagingOver: threshold, host)
+        case .replace:
+            return try receive(
+                try DatabaseJSON.decode(use.document), stagingOver: threshold, replacement, host)
         case .query:
             let query = try DatabaseJSON.query(use.document)
             let sql = SQL(text: query.sql, parameters: query.parameters ?? [])
@@ -217,7 +224,8 @@ final class DatabasePart: ActorPart {
     }
 
     private func receive(
-        _ piece: DatabaseDocuments.Chunk, stagingOver threshold: Int, _ host: any PartHost
+        _ piece: DatabaseDocuments.Chunk, stagingOver threshold: Int, _ replacement: DatabaseReplacement?,
+        _ host: any PartHost
     ) throws -> Response {
         let isComplete = try connection.receive(piece)
         let received = piece.offset + piece.bytes.count
@@ -227,10 +235,12 @@ final class DatabasePart: ActorPart {
         }
         let json = try DatabaseJSON.encode(DatabaseDocuments.Progress(received: received))
         let migrations = host.kind.migrations
-        let (_, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
-            (database) throws(DatabaseError) in try database.replaceWithUpload(migrations: migrations)
+        try connection.beginBulk(.migration) { (database) throws(DatabaseError) in
+            try database.replaceWithUpload(migrations: migrations)
         }
-        return Response(json: json, isChange: true, staged: staged)
+        let effects: TurnEffects = try replacement?.failImportedWork() ?? TurnEffects()
+        let staged: StagedChange? = try connection.stageBulk(over: threshold)
+        return Response(json: json, isChange: true, staged: staged, effects: effects)
     }
 
     // MARK: Retention

@@ -146,34 +146,6 @@ final class DeduplicationPart: ActorPart {
         return inherited.changes.map(TurnOperation.init)
     }
 
-    /// Deletes the keys of schedule firings, and of messages that are lost when the actor is restored from a
-    /// backup. Otherwise reused firing numbers and redelivered messages would be dropped as duplicates.
-    func forgetRestoredWork(_ host: any PartHost, isLost: (_ message: UInt64) -> Bool) throws {
-        func isVoid(_ identity: RequestIdentityID, _ entry: DeduplicationCore.Entry) -> Bool {
-            guard case .message = identity else { return false }
-            switch entry.outcome {
-            case .message(let number): return isLost(number)
-            case .reply(let bytes):
-                guard case .success(.accepted(let number))? = try? ReplyRecord.decode(bytes) else {
-                    return false
-                }
-                return isLost(number)
-            case .destroyed, nil: return false
-            }
-        }
-        var nextID = core.hasUnloadedKeys ? DeduplicationCore.firstKeyID : nil
-        while let first = nextID {
-            let page = try readPage(from: first, host)
-            let deletions = try core.deletions(ofUnloaded: page.items, where: isVoid)
-            host.recordInBatches(deletions.map(TurnOperation.init))
-            nextID = page.nextID
-        }
-        let firings = RequestIdentityID.key(RequestIdentityID.firingKeyPrefix).encoded
-        let deletions =
-            core.removeKeys(where: isVoid) + [.deleteRange(from: firings, through: firings + [0xFF])]
-        host.recordInBatches(deletions.map(TurnOperation.init))
-    }
-
     // MARK: Looking up requests
 
     /// Whether a message with this deduplication key was queued before.

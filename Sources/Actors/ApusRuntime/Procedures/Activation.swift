@@ -11,7 +11,7 @@ import Logging
 struct Activation: ActorProcedure {
     let actor: LiveActor
 
-    private func makeInstance() -> any ActorInstance {
+    func makeInstance() -> any ActorInstance {
         actor.kind.makeInstance(
             key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
             queues: parts.queues, connections: parts.connections)

@@ -7,22 +7,26 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 
-/// Restores a parked actor from a backup image, writing one piece per record. The parking reason marks the
-/// restore as incomplete until the last piece, so user code never sees partial data, even after a crash.
+/// Restores a parked actor from an image, writing one chunk per record. The parking reason marks the restore as
+/// incomplete until the last chunk, so user code never sees partial data, even after a crash.
+///
+/// An existing actor receives only the state and the database. A deleted one returns whole (D330).
 struct ImageRestore: ActorProcedure {
     private static let deletionsPerRecord: Int = 4_096
 
     let actor: LiveActor
 
-    private func parking(restoring source: String) -> Parking {
-        Parking(
-            cause: .byHand, reason: Steering.restoringPrefix + source.prefix(100), since: actor.now.rawValue)
+    private func parking(restoring scope: ActorImage.Scope, from source: String) -> Parking {
+        let prefix: String = scope == .data ? Steering.restoringDataPrefix : Steering.restoringPrefix
+        return Parking(cause: .byHand, reason: prefix + source.prefix(100), since: actor.now.rawValue)
     }
 
-    func rejectIfPartlyRestored() throws(ActorError) {
-        guard run.record.parking?.isOfUnfinishedRestore == true else { return }
-        throw ActorError(
-            .halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
+    private var partlyRestoredError: ActorError {
+        ActorError(.halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
+    }
+
+    private func rejectIfPartlyRestored() throws(ActorError) {
+        if run.record.parking?.isOfUnfinishedRestore == true { throw partlyRestoredError }
     }
 
     func requireParked() throws(ActorError) {
@@ -55,55 +59,61 @@ struct ImageRestore: ActorProcedure {
 
     /// Creates an empty, parked actor without running its code.
     func createEmpty(replacing tombstone: Tombstone?, for source: String) throws {
-        run.park(parking(restoring: source))
+        run.park(parking(restoring: .whole, from: source))
         try actor.activation.writeFirstRecord(at: actor.now, replacing: tombstone, wake: .never) {
             [.set(.state, Array("{}".utf8))]
         }
     }
 
-    func restore(
-        _ text: String, from source: String, _ request: ShardRequest, confirm: (String) -> RunChange
+    /// Throws unless a chunk applies to the actor. Only an actor that a restore has created can receive a run.
+    func admit(_ chunk: RestoredChunk) throws {
+        let lacksRun: Bool = run.record.parking?.unfinishedScope == .whole
+        switch chunk.scope {
+        case .whole where !lacksRun:
+            throw ActorError.notRestorable("\(address) exists now; run `apus actors restore` again")
+        case .data where lacksRun: throw partlyRestoredError
+        case .data where chunk.image.head != nil:
+            do {
+                try DatabaseReplacement(of: actor)?.requireIdle()
+            } catch let error as ActorError {
+                throw ActorError.notRestorable(error.message)
+            }
+        case .whole, .data: break
+        }
+    }
+
+    /// Records a chunk that `admit` has accepted.
+    func write(
+        _ chunk: RestoredChunk, from source: String, _ request: ShardRequest, confirm: (String) -> RunChange
     ) throws {
         try requireParked()
-        let piece = try ActorImage(piece: text, in: partition)
-        let parking = parking(restoring: source)
-        guard piece.head != nil || run.record.parking?.reason == parking.reason else {
+        let image: ActorImage = chunk.image
+        let parking: Parking = parking(restoring: chunk.scope, from: source)
+        guard image.head != nil || run.record.parking?.reason == parking.reason else {
             throw ActorError.notRestorable("another restore of \(address) has started in the meantime")
         }
-        let hasUndelivered = try parts.outbox.needsAttention(actor)
         var operations: [TurnOperation] = []
-        if let head = piece.head {
+        if let head = image.head, chunk.scope == .whole {
+            // Remove the messages of an interrupted attempt, but not those that have arrived since.
             let last = QueuedMessage.lastNumber(at: head.position)
             operations = parts.queues.removeMessages(originatingThrough: last, limit: Self.deletionsPerRecord)
             guard operations.count < Self.deletionsPerRecord else {
-                run.park(parking)
                 actor.record(operations) {}
                 partition.retryWhenApplied(request)
                 return
             }
-            operations += try replace(with: head)
+            operations += try replaceRun(with: head)
         }
-        for item in piece.items {
-            operations +=
-                item.space == .message
-                ? parts.queues.adopt(try QueuedMessage.decode(item.body), actor)
-                : [.put(item.space, id: item.id, item.body)]
-            if item.space == .schedule { operations += try interruptFiring(in: item) }
+        if let head = image.head {
+            // The search attributes are recomputed from the restored state once the actor is released.
+            operations += [Self.deletion(of: .page), AttributePart.operation(nil), .set(.state, head.state)]
         }
-        // Undelivered messages are not part of an image, so the actor keeps its own and their mark.
-        operations.removeAll { $0 == UndeliveredMessages.attentionMark }
-        if hasUndelivered { operations.append(UndeliveredMessages.attentionMark) }
-        let whole = Parking(
-            cause: .byHand, reason: Steering.restoredPrefix + source.prefix(100), since: actor.now.rawValue)
-        run.park(piece.isLast ? whole : parking)
+        operations += try image.items.flatMap(adopt)
         actor.lifecycle.blockCode(.parked(address, parking))
-        if piece.isLast {
-            actor.record(RunChange(operations: operations) + confirm("the actor was restored from \(source)"))
-            if run.record.hasWorkflowEnded {
-                let record: RunRecord = run.record.endingRetry(in: run.record.emptyHistory)
-                actor.whenCommitted { partition.actors.runEnded(record, at: address) }
-            }
+        if image.isLast {
+            finish(chunk.scope, from: source, recording: operations, confirm: confirm)
         } else {
+            run.park(parking)
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
             actor.record(operations) { request.reply(.success(.output(outcome.document))) }
         }
@@ -111,6 +121,41 @@ struct ImageRestore: ActorProcedure {
         partition.actors.unreadableActors[actor.id] = nil
         actor.lifecycle.leave()
         unloadWhenCommitted()
+    }
+
+    private func finish(
+        _ scope: ActorImage.Scope, from source: String, recording operations: [TurnOperation],
+        confirm: (String) -> RunChange
+    ) {
+        let reason: String = Steering.restoredPrefix + source.prefix(100)
+        run.park(Parking(cause: .byHand, reason: reason, since: actor.now.rawValue))
+        let subject: String = scope == .data ? "the actor's data" : "the actor"
+        actor.record(RunChange(operations: operations) + confirm("\(subject) was restored from \(source)"))
+        guard scope == .whole, run.record.hasWorkflowEnded else { return }
+        let record: RunRecord = run.record.endingRetry(in: run.record.emptyHistory)
+        actor.whenCommitted { partition.actors.runEnded(record, at: address) }
+    }
+
+    /// Completes a restore before the actor's release. Its new database is readable only after the last chunk.
+    /// - Returns: False if `request` will be repeated, because the database must be recovered first.
+    func prepareRelease(by request: ShardRequest) throws -> Bool {
+        try rejectIfPartlyRestored()
+        guard run.record.parking?.isOfRestore == true, let replacement = DatabaseReplacement(of: actor) else {
+            return true
+        }
+        if try parts.database.recoverIfInterrupted(before: request, actor) { return false }
+        try replacement.failRestoredWork()
+        return true
+    }
+
+    private func adopt(_ item: ActorImage.Item) throws -> [TurnOperation] {
+        let put: TurnOperation = .put(item.space, id: item.id, item.body)
+        switch item.space {
+        case .message: return parts.queues.adopt(try QueuedMessage.decode(item.body), actor)
+        case .schedule: return try [put] + interruptFiring(in: item)
+        // Undelivered messages are not part of an image, so neither is their mark.
+        default: return put == UndeliveredMessages.attentionMark ? [] : [put]
+        }
     }
 
     /// Returns the operations that fail an unfinished asynchronous firing. The image lacks the outcome of its
@@ -130,117 +175,39 @@ struct ImageRestore: ActorProcedure {
         return parts.deduplication.storeOutcome(request, .result(.failure(error)), actor)
     }
 
-    /// Restores the state, input and run record from a backup image's header, and deletes the items that the
-    /// image replaces. Messages that arrived after the backup are kept if they are queued, or if the run is
-    /// still processing them.
-    private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
+    /// Restores the input and the run record, and deletes the items of an interrupted attempt.
+    private func replaceRun(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.lineage.origin ?? head.id.rawValue
         restored.lineage.origin = origin == actor.id.rawValue ? nil : origin
         restored.recentCommands = run.record.recentCommands
         restored.crashWakeCount = 0
-        if !restored.hasWorkflowEnded { restored.expectChildren(of: run.record) }
-        let returned = run.record.hasWorkflowEnded ? [] : run.requeueUncompletedMessages()
-        let last = QueuedMessage.lastNumber(at: head.position)
-        let mailbox = parts.queues.mailbox
-        let origins = Set(mailbox.movedMessages.map(\.origin))
-        do {
-            try parts.deduplication.forgetRestoredWork(actor) { number in
-                number > last && !origins.contains(number) && !mailbox.containsMessage(number)
-            }
-        } catch {
-            // The mailbox in memory has already changed.
-            actor.deactivation.discard(because: .storeUnavailable)
-            throw ActorError.hostFailure(error)
-        }
-        // The image has its own copies of the older messages that the run has just returned.
-        let outdated = parts.queues.removeMessages(originatingThrough: last, limit: .max)
-        run.replaceRecord(by: preservingPause(in: restored))
-        parts.streams.runReplaced(actor)
-        // Keep the retention items, so that an actor that is exempt from its retention policy stays exempt.
-        let deletions = ActorImage.spaces.filter { $0 != .retention && $0 != .message }.map {
-            TurnOperation.deleteRange($0, from: [], through: [UInt8](repeating: 0xFF, count: 32))
-        }
-        // Delete the search attributes. They are recomputed from the restored state once the actor is
-        // unparked.
-        let attributes = [AttributePart.operation(nil)]
-        return returned + outdated + deletions + attributes
-            + [.set(.state, head.state), .set(.input, head.input)]
+        let hasUndelivered: Bool = try parts.outbox.needsAttention(actor)
+        run.replaceRecord(by: restored)
+        let spaces: [ItemSpace] = [.history, .actionTurn, .schedule, .attention, .owedRollback]
+        var operations: [TurnOperation] = spaces.map(Self.deletion)
+        if hasUndelivered { operations.append(UndeliveredMessages.attentionMark) }
+        return operations + [.set(.input, head.input)]
     }
 
-    /// Pauses the restored run if the current one is paused, because only an operator ends a pause.
-    private func preservingPause(in restored: RunRecord) -> RunRecord {
-        let current: RunRecord = run.record
-        guard current.workflowStatus == .paused, !restored.status.hasEnded else { return restored }
-        // During a retry of owed rollbacks, the record's detail describes that retry.
-        let detail: String = current.status == .paused ? current.detail : "paused before a restore"
-        var core = RunCore(restored, wake: .never)
-        core.pause(detail, at: actor.now)
-        return core.record
-    }
-}
-
-extension ActorImage {
-    /// Decodes and validates a piece from a client, so that the restored actor can be loaded.
-    init(piece text: String, in partition: OwnedPartition) throws(ActorError) {
-        do {
-            self = try Self.decode(Array(Data(base64Encoded: text) ?? Data()))
-            for item in items { try item.check() }
-            guard let head else { return }
-            for json in [head.state] + (head.input.isEmpty ? [] : [head.input]) {
-                _ = try JSONScanner.validate(json.span)
-            }
-            guard try head.runRecord(at: 0).status != .destroyed else {
-                throw WireError.invalid("its actor is destroyed")
-            }
-        } catch { throw .notRestorable("invalid actor image: \(error)") }
-        if let head, head.position > partition.position {
-            throw .notRestorable(
-                """
-                the backup has later changes than this deployment, so it is from another copy of the \
-                cluster; choose an earlier backup with --at, or restore the whole deployment again
-                """)
-        }
-    }
-}
-
-extension ActorImage.Head {
-    fileprivate func runRecord(at time: UInt64) throws(WireError) -> RunRecord {
-        run.isEmpty ? RunRecord(status: .pending, since: time, startedAt: time) : try RunRecord.decode(run)
-    }
-}
-
-extension ActorImage.Item {
-    fileprivate func check() throws {
-        let fits: Bool
-        switch space {
-        case .history: fits = try id == TurnOperation.itemID(HistoryEntry.decode(body).sequence)
-        case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
-        case .owedRollback: fits = try id == TurnOperation.itemID(OwedRollback.decode(body).id)
-        case .page where id == PageItems.countID: fits = try PageItems.decodePageCount(body) < .max
-        case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
-        case .attention:
-            fits =
-                body == AttentionReason.itemValue
-                && AttentionReason.allCases.contains { $0.itemID == id }
-        case .retention: fits = id == ActorImage.retentionExemptionID
-        case .actionTurn:
-            _ = try ActionTurn.decode(body)
-            return
-        default:
-            var schedules = ScheduleTable()
-            return try schedules.restore(id: id, value: body)
-        }
-        if !fits { throw WireError.invalid("an item does not match its identifier") }
+    private static func deletion(of space: ItemSpace) -> TurnOperation {
+        .deleteRange(space, from: [], through: [UInt8](repeating: 0xFF, count: 32))
     }
 }
 
 extension ActorError {
-    fileprivate static func notRestorable(_ reason: String) -> ActorError {
-        ActorError(.notRestorable, reason)
-    }
+    static func notRestorable(_ reason: String) -> ActorError { ActorError(.notRestorable, reason) }
 }
 
 extension Parking {
+    /// The scope of the restore that has written only some of its chunks, if there is one.
+    fileprivate var unfinishedScope: ActorImage.Scope? {
+        if reason.hasPrefix(Steering.restoringDataPrefix) { return .data }
+        return isOfUnfinishedRestore ? .whole : nil
+    }
+
     var isOfUnfinishedRestore: Bool { reason.hasPrefix(Steering.restoringPrefix) }
+
+    /// Whether a restore has changed the actor, and nobody has released it since.
+    var isOfRestore: Bool { isOfUnfinishedRestore || reason.hasPrefix(Steering.restoredPrefix) }
 }

@@ -174,14 +174,22 @@ struct ManagementCommand {
             let restore = ImageRestore(actor: actor)
             try restore.requireParked()
             if !deferUntilApplied() { return .unchanged(detail: try restore.readImage(piece)) }
-        case .restore(let piece, let source):
-            try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
+        case .restore(let piece, let source): return try restore(piece, from: source)
         case .cancelSchedule(let name): return try schedule(name).cancel()
         case .pauseSchedule(let name): return try schedule(name).pause()
         case .resumeSchedule(let name): return try schedule(name).resume()
         case .runSchedule(let name): return try runnableSchedule(name).run()
         case .runMissedTime(let name, let time): return try runnableSchedule(name).run(for: time)
         }
+        return .recorded
+    }
+
+    private func restore(_ piece: String, from source: String) throws -> RunCommandResult {
+        let chunk = try RestoredChunk(piece, of: steering, in: actor.partition)
+        let restore = ImageRestore(actor: actor)
+        try restore.admit(chunk)
+        if steering.isPreview { return .previewed(detail: "the actor can be restored") }
+        try restore.write(chunk, from: source, request, confirm: recordCommand)
         return .recorded
     }
 
@@ -309,7 +317,7 @@ struct ManagementCommand {
 
     private func release() throws -> String? {
         if actor.run.record.parking != nil {
-            try ImageRestore(actor: actor).rejectIfPartlyRestored()
+            guard try ImageRestore(actor: actor).prepareRelease(by: request) else { return nil }
             unpark(with: recordCommand("the actor was released"))
         } else if let loadFailure {
             switch loadFailure.cause {

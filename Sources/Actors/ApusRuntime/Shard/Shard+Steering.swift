@@ -28,8 +28,8 @@ extension Shard {
         guard let stored = found, !stored.isTombstone else {
             let tombstone = try found.map(partition.actors.tombstone)
             if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }
-            guard case .restore(let piece, let source) = steering.actorCommand,
-                try ActorImage(piece: piece, in: partition).head != nil
+            guard case .restore(let piece, let source) = steering.actorCommand, !steering.isPreview,
+                try RestoredChunk(piece, of: steering, in: partition).createsActor
             else { throw ActorError.notFound(address) }
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: partition)
             try ImageRestore(actor: actor).createEmpty(replacing: tombstone, for: source)

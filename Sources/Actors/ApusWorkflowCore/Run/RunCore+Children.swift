@@ -95,16 +95,3 @@ extension RunCore {
         if isNew { record.lineage.origin = parent.executionHash }
     }
 }
-
-extension RunRecord {
-    /// Copies the linked children from a newer record into this restored record, so that children started
-    /// after the backup are also cancelled when the run ends.
-    package mutating func expectChildren(of later: RunRecord) {
-        let known = Set(children + startingChildren)
-        let linked = Set(later.children.suffix(later.linkedChildCount) + later.startingChildren)
-        let room = max(0, RunCore.childrenMax - children.count - startingChildren.count)
-        startingChildren += linked.subtracting(known).sorted().prefix(room)
-        // The responses to the restored cancellations may already have arrived.
-        endingChildren = later.endingChildren
-    }
-}

@@ -86,11 +86,11 @@ package enum ActorCommand: Hashable, Sendable {
         case .redeliver, .skipMessage: [.preview, .abandon]
         case .recover: [.preview, .acceptInputs]
         case .cancel, .failStep, .completeStep, .resolveRollback, .cancelMessage, .purge, .discardUndelivered,
-            .cancelSchedule:
+            .cancelSchedule, .restore:
             .preview
         case .resendUndelivered, .runSchedule, .runMissedTime: .repeatChanges
         case .pause, .resume, .retry, .pauseSchedule, .resumeSchedule, .park, .release, .keep, .unkeep,
-            .readImage, .restore:
+            .readImage:
             []
         }
     }

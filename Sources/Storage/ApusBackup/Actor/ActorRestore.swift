@@ -6,17 +6,19 @@ import ApusWorkflowCore
 import Foundation
 
 /// Restores one actor of a running cluster from an image, and saves the replaced image for `--undo`.
+///
+/// An existing actor receives only the image's state and database. A deleted one returns whole (D330).
 package struct ActorRestore: Sendable {
-    /// The result of `parkAndSave`.
-    private struct Preparation {
-        /// Whether the actor was already parked for another reason than a restore.
-        var staysParked: Bool
-        /// Whether this attempt saved an image for `--undo`. False if it resumes an interrupted restore.
-        var didSaveImage: Bool
+    /// The result of a restore.
+    package struct Outcome: Sendable {
+        /// Whether the actor was already parked for another reason than a restore, and therefore remains parked.
+        package var staysParked: Bool
+        /// The copy of the replaced data. It is nil if an earlier, interrupted attempt has saved it.
+        package var savedCopy: SavedCopy?
     }
 
-    /// The maximum chunk size, which fits the action input limit after base64 encoding.
-    private static let chunkBytesMax = 3_000_000
+    /// The maximum size of an encoded chunk, which fits the limit of an action's input.
+    private static let pieceBytesMax: Int = 4_000_000
     private static let parkingReason = "for a restore"
 
     let address: ActorAddress
@@ -24,6 +26,8 @@ package struct ActorRestore: Sendable {
     let folder: BackupFolder
     let operatorName: String
     let reason: String
+    /// The values of `--repeat`, which accept the unfinished work of a deleted actor.
+    package var repeats: [String] = []
     /// The backup's state store file, set by `image(in:)`. It is kept so that the actor's blobs can be read
     /// from it later.
     private var backupFile: ScratchFile?
@@ -100,31 +104,56 @@ package struct ActorRestore: Sendable {
         return image
     }
 
-    /// Returns the image that the last restore replaced in this deployment, or in `timeline`. If there is
-    /// none, returns one that an earlier release has saved for the cluster, and passes a warning to `warn`.
-    package func replacedImage(
-        in timeline: String? = nil, warn: (String) -> Void = { _ in }
-    ) async throws(OperatorFailure) -> ActorImage {
+    /// Returns a copy that a restore has saved.
+    /// - Parameters:
+    ///   - name: The copy's name, or nil for the copy that the last restore saved.
+    ///   - selection: The value of `--cluster`, or nil for this deployment.
+    package func savedImage(
+        named name: String? = nil, in selection: String? = nil
+    ) async throws(OperatorFailure) -> (image: ActorImage, name: String) {
+        try await folder.store.requireMatchingKey()
         let status: StatusDocument = try await fetchStatus()
-        let source = UndoSource(
-            folder: folder, address: address, cluster: status.cluster, timeline: status.timeline)
-        return try await source.image(selecting: timeline, warn: warn)
+        var writer: String = status.writer
+        if let selection, selection.hasPrefix(status.cluster + ".") {
+            writer = selection == status.earliestWriterName ? status.cluster : selection
+        }
+        let images = ReplacedImages(of: address, writer: writer, folder: folder)
+        guard let copy = try await images.copy(named: name) else {
+            throw try await absence(ofCopy: name, in: writer, status)
+        }
+        let image: ActorImage = try await images.image(of: copy)
+        guard image.actorExists else {
+            throw .ended(
+                "\(address) did not exist before that restore; to delete it again, run `apus actors delete`")
+        }
+        return (image, copy.name)
     }
 
-    /// Whether this deployment's last restore or undo of the actor has finished, and has saved an image.
-    package func hasFinishedRestore() async throws(OperatorFailure) -> Bool {
-        let images: ReplacedImages = try await replacedImages()
-        guard try await images.count() > 0 else { return false }
-        return try await images.unfinishedRestore() == nil
+    /// Returns the error for a missing copy, which lists the actor's other copies.
+    private func absence(
+        ofCopy name: String?, in writer: String, _ status: StatusDocument
+    ) async throws(OperatorFailure) -> OperatorFailure {
+        let subject: String = name.map { "copy \($0)" } ?? "saved copy"
+        var message: String = "\(folder.path) has no \(subject) of \(address) from the deployment \(writer)"
+        var writers: Set<String> = Set(try await folder.writers()).union([status.cluster, status.writer])
+        writers.formUnion(
+            try await folder.store.list(ReplacedImages.directory).keys.compactMap {
+                SavedCopy(file: $0)?.writer
+            })
+        for other in writers.sorted() where other.hasPrefix(status.cluster) {
+            let copies: [SavedCopy] = try await ReplacedImages(of: address, writer: other, folder: folder)
+                .copies()
+            guard !copies.isEmpty else { continue }
+            let selection: String = other == status.cluster ? status.earliestWriterName : other
+            let names: String = copies.suffix(10).map(\.name).joined(separator: ", ")
+            message +=
+                other == writer ? "; it has \(names)" : "; with --cluster \(selection), it has \(names)"
+        }
+        return .ended(message)
     }
 
     private func fetchStatus() async throws(OperatorFailure) -> StatusDocument {
         try await node.fetch(NodeAPI.status.request())
-    }
-
-    private func replacedImages() async throws(OperatorFailure) -> ReplacedImages {
-        let status: StatusDocument = try await fetchStatus()
-        return ReplacedImages(of: address, cluster: status.cluster, timeline: status.timeline, folder: folder)
     }
 
     /// Downloads the current image of the actor, which must be parked.
@@ -165,60 +194,77 @@ package struct ActorRestore: Sendable {
 
     // MARK: Restoring
 
-    /// Replaces the actor's data with `image`, or destroys the actor if the image is empty.
+    /// Asks the node which part of `image` it would restore, and changes nothing.
+    /// - Throws: If the node would reject the restore.
+    package func scope(for image: ActorImage) async throws(OperatorFailure) -> ActorImage.Scope {
+        try await requireCurrentRelease()
+        var first = ActorImage()
+        first.head = image.limited(to: .data).head
+        do throws(OperatorFailure) {
+            _ = try await sendCommand(.restore(piece: first.piece(for: .data), source: ""), options: .preview)
+            return .data
+        } catch {
+            guard case .refused(let refusal) = error else { throw error }
+            // `half_restored` means that the restore of the deleted actor was interrupted.
+            if refusal.is(.actorNotFound) || refusal.is(.halfRestored) { return .whole }
+            // The node of an earlier release has no such preview.
+            throw refusal.metadata["field"] == "options" ? Self.earlierRelease(on: "the node") : error
+        }
+    }
+
+    /// Throws if a member runs an earlier release. It would reject its chunks after a failover, and leave the
+    /// actor partly restored.
+    private func requireCurrentRelease() async throws(OperatorFailure) {
+        let cluster: ClusterDocument = try await node.fetch(ClusterAPI.describe.request())
+        for member in cluster.releases ?? [] {
+            guard let version = member.supportedFormatVersion else { continue }
+            if version < Int(FormatVersion.v11.rawValue) {
+                throw Self.earlierRelease(on: "node \(member.node)")
+            }
+        }
+    }
+
+    private static func earlierRelease(on node: String) -> OperatorFailure {
+        .ended("\(node) runs an earlier release; upgrade every node, or use that release's `apus` tool")
+    }
+
+    /// Restores the part of `image` that `scope(for:)` has returned.
     /// - Parameters:
     ///   - image: The data to restore.
+    ///   - scope: The part to restore. The node rejects it if the actor was created or deleted meanwhile.
     ///   - source: The name of the image's origin, for the node.
-    ///   - createdAt: The time of the image's backup, or nil to skip the check for lost messages.
     ///   - isUndo: Whether the image is the one that the last restore replaced.
-    /// - Returns: True if the actor was already parked before the restore, and therefore remains parked.
     package func apply(
-        _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
-    ) async throws(OperatorFailure) -> Bool {
-        let chunks = try Self.encodedChunks(of: image)
-        let replaced = try await replacedImages()
-        let preparation = try await parkAndSave(in: replaced, isUndo: isUndo, destroys: !image.actorExists) {
-            (current) throws(OperatorFailure) in
-            if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt: createdAt) }
-        }
-        guard image.actorExists else {
-            // The image is empty when undoing the restore of an actor that did not exist.
-            try await destroyIfPresent()
-            try await replaced.finish()
-            return false
-        }
-        for (number, chunk) in chunks.enumerated() {
+        _ image: ActorImage, _ scope: ActorImage.Scope, from source: String, isUndo: Bool = false
+    ) async throws(OperatorFailure) -> Outcome {
+        let pieces: [String] = try Self.pieces(of: image, for: scope)
+        let replaced = ReplacedImages(of: address, writer: try await fetchStatus().writer, folder: folder)
+        let outcome: Outcome = try await parkAndSave(in: replaced, for: scope, isUndo: isUndo)
+        for (number, piece) in pieces.enumerated() {
             // The last chunk completes the restore, so the blobs must precede it.
-            if number == chunks.count - 1 { try await restoreBlobs(of: image) }
+            if number == pieces.count - 1 { try await restoreBlobs(of: image) }
             do {
-                _ = try await sendCommand(.restore(piece: Data(chunk).base64EncodedString(), source: source))
+                _ = try await sendCommand(.restore(piece: piece, source: source), repeats: repeats)
             } catch {
                 // If the node rejected the first chunk, this attempt has replaced no data.
-                if number == 0, case .refused(let refusal) = error, refusal.is(.notRestorable) {
-                    try await revert(preparation, in: replaced)
+                if number == 0, case .refused(let refusal) = error,
+                    refusal.is(.notRestorable) || refusal.is(.acceptanceRequired)
+                {
+                    try await revert(outcome, in: replaced)
                 }
                 throw error
             }
         }
-        if !preparation.staysParked { _ = try await sendCommand(.release) }
+        if !outcome.staysParked { _ = try await sendCommand(.release) }
         try await replaced.finish()
-        return preparation.staysParked
-    }
-
-    private func destroyIfPresent() async throws(OperatorFailure) {
-        do {
-            _ = try await performOnce(.destroy)
-        } catch {
-            guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
-        }
+        return outcome
     }
 
     /// Reverts `parkAndSave`, unless an earlier attempt may have replaced some of the actor's data.
-    private func revert(_ preparation: Preparation, in replaced: ReplacedImages) async throws(OperatorFailure)
-    {
-        guard preparation.didSaveImage else { return }
-        if !preparation.staysParked { await releaseAfterFailure() }
-        try await replaced.discardLast()
+    private func revert(_ outcome: Outcome, in replaced: ReplacedImages) async throws(OperatorFailure) {
+        guard let copy = outcome.savedCopy else { return }
+        if !outcome.staysParked { await releaseAfterFailure() }
+        try await replaced.discard(copy)
     }
 
     /// Releases the actor, and ignores any error, which would hide the reason why the restore failed.
@@ -229,7 +275,7 @@ package struct ActorRestore: Sendable {
     /// Uploads the blobs that are in the backup but missing from the actor. Blobs created after the backup
     /// are kept, because queued messages and the image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
-        // An undo has no backup file, so it cannot restore the blobs that a deletion has removed.
+        // A saved copy has no blobs.
         guard let backupFile, let head = image.head else { return }
         do {
             let blobs = try BackupBlobs(of: head.id, inTables: backupFile.path)
@@ -254,27 +300,15 @@ package struct ActorRestore: Sendable {
         return Payload(reply)["output"].flatMap { Blob($0) }
     }
 
-    /// Throws if restoring `image`, from a backup of the time `createdAt`, would delete newer messages.
-    private func requireNoLoss(
-        of current: ActorImage, byRestoring image: ActorImage, createdAt: Date
-    ) throws(OperatorFailure) {
-        let count = ImageMessages(current).countLost(byRestoring: ImageMessages(image), createdAt: createdAt)
-        guard count > 0 else { return }
-        throw .ended(
-            """
-            this backup would delete \(count) of the unprocessed messages of \(address), because an \
-            earlier backup was restored after it; choose another backup with --at, revert a restore of \
-            this actor with --undo, or remove the messages with `apus queues cancel`
-            """)
-    }
-
-    /// Splits an image into the chunks of the `restore` command. Omits its pending calls, and throws if a
+    /// Splits an image into the arguments of the `restore` command. Omits its pending calls, and throws if a
     /// chunk is too large to send.
-    private static func encodedChunks(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
-        var image = image
+    private static func pieces(
+        of image: ActorImage, for scope: ActorImage.Scope
+    ) throws(OperatorFailure) -> [String] {
+        var image: ActorImage = image.limited(to: scope)
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
         // which case the run would wait forever.
-        image.items.removeAll { $0.pendingCallTarget != nil }
+        image.items.removeAll(where: \.isPendingCall)
         var chunks = image.chunks
         if chunks.count == 1 {
             // Use at least two chunks, because blobs are uploaded after the first chunk has created the actor
@@ -282,57 +316,49 @@ package struct ActorRestore: Sendable {
             chunks[0].isLast = false
             chunks.append(ActorImage())
         }
-        let encoded = chunks.map { $0.encoded() }
-        guard encoded.allSatisfy({ $0.count <= chunkBytesMax }) else {
+        let pieces: [String] = chunks.map { $0.piece(for: scope) }
+        guard pieces.allSatisfy({ $0.utf8.count <= pieceBytesMax }) else {
             throw .ended(
                 "cannot restore the actor: an input, a message or a result exceeds the limit of 3 MB")
         }
-        return encoded
+        return pieces
     }
 
-    /// Parks the actor and saves its current image for `--undo`. `check` can throw to abort the restore.
-    /// For an actor that does not exist, saves an empty image, so that `--undo` destroys the actor again.
-    /// After an interrupted restore, skips `check` and saves nothing, because the original image is saved.
+    /// Parks the actor and saves its current image. For an actor that does not exist, saves an empty image, so
+    /// that `--undo` does not apply to an earlier restore. After an interrupted restore, saves nothing.
     private func parkAndSave(
-        in replaced: ReplacedImages, isUndo: Bool, destroys: Bool,
-        check: (ActorImage) throws(OperatorFailure) -> Void
-    ) async throws(OperatorFailure) -> Preparation {
+        in replaced: ReplacedImages, for scope: ActorImage.Scope, isUndo: Bool
+    ) async throws(OperatorFailure) -> Outcome {
         let parked: SteeringOutcome
         do {
             parked = try await sendCommand(.park(reason: Self.parkingReason))
         } catch {
-            guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
-            // An interrupted undo has destroyed the actor. An empty image would hide the one that it saved.
-            if destroys, try await replaced.unfinishedRestore()?.undoes != nil {
-                return Preparation(staysParked: false, didSaveImage: false)
+            guard scope == .whole, case .refused(let refusal) = error, refusal.is(.actorNotFound) else {
+                throw error
             }
-            try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
-            return Preparation(staysParked: false, didSaveImage: true)
+            let copy: SavedCopy = try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
+            return Outcome(staysParked: false, savedCopy: copy)
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
         // released the actor since, the marker file is stale.
-        if Self.wasAlreadyParkedByRestore(parked) {
-            let unfinished = try await replaced.unfinishedRestore()
-            if let unfinished { return Preparation(staysParked: unfinished.staysParked, didSaveImage: false) }
+        if Self.wasAlreadyParkedByRestore(parked), let unfinished = try await replaced.unfinishedRestore() {
+            return Outcome(staysParked: unfinished.staysParked)
         }
         // The detail ends with the reason for which the actor is parked, which can be an earlier one.
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
-            let image = try await currentImage()
-            // Fail now if the current image is too large for `--undo` to restore later.
-            _ = try Self.encodedChunks(of: image)
-            try check(image)
-            try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
+            let image: ActorImage = try await currentImage()
+            let copy: SavedCopy = try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
+            return Outcome(staysParked: staysParked, savedCopy: copy)
         } catch {
             // An interrupted restore from another backup folder can leave the actor half restored. That
             // folder already has the original image, so continue without saving another.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) {
-                return Preparation(staysParked: false, didSaveImage: false)
+                return Outcome(staysParked: false)
             }
             if parked.changed { await releaseAfterFailure() }
             throw error
         }
-        return Preparation(staysParked: staysParked, didSaveImage: true)
     }
 
     /// Interprets the outcome of a `park` command. Released nodes state the earlier reason only in its text.
@@ -341,8 +367,11 @@ package struct ActorRestore: Sendable {
         return !outcome.changed && restoreReasons.contains { outcome.detail.contains($0) }
     }
 
-    private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
-        let steering = Steering(command, options: [], reason: reason, by: operatorName)
+    private func sendCommand(
+        _ command: Steering.Command, options: Steering.Options = [], repeats: [String] = []
+    ) async throws(OperatorFailure) -> SteeringOutcome {
+        var steering = Steering(command, options: options, reason: reason, by: operatorName)
+        steering.repeats = repeats
         let json = try await performOnce(.steer(steering))
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
         // key.
@@ -352,6 +381,13 @@ package struct ActorRestore: Sendable {
     private func performOnce(_ operation: ActorRequest.Operation) async throws(OperatorFailure) -> [UInt8] {
         try await node.perform(operation, on: address, key: nil, onceWithin: type(of: node).responseTimeout)
     }
+}
+
+extension StatusDocument {
+    fileprivate var writer: String { timeline ?? cluster }
+
+    /// The value of `--cluster` that selects the copies of release 0.8 and earlier, which name no timeline.
+    fileprivate var earliestWriterName: String { cluster + ".earlier" }
 }
 
 extension ActorImage {
@@ -367,10 +403,9 @@ extension ActorImage {
 }
 
 extension ActorImage.Item {
-    /// The target of the call, if this item is the history entry of a pending call.
-    package var pendingCallTarget: String? {
-        guard space == .history, case .call(let sent, _, .waiting)? = try? HistoryEntry.decode(body).operation
-        else { return nil }
-        return sent.target
+    fileprivate var isPendingCall: Bool {
+        guard space == .history, case .call(_, _, .waiting)? = try? HistoryEntry.decode(body).operation
+        else { return false }
+        return true
     }
 }

@@ -3,8 +3,8 @@ import ApusStorage
 import ApusTransport
 import Foundation
 
-/// Stores the data that each restore of one actor overwrote, so that `--undo` can revert the restore. The
-/// images are numbered, immutable files in the backup folder's `replaced/` directory.
+/// Stores the data that each restore of one actor overwrote, so that another restore can bring it back. The
+/// copies are immutable files in the backup folder's `replaced/` directory.
 struct ReplacedImages {
     /// A marker for a restore that saved the actor's previous image but did not finish. It prevents a retry
     /// from saving the partly restored actor as the image for `--undo`.
@@ -17,58 +17,23 @@ struct ReplacedImages {
     static let directory: String = "replaced"
     private let store: any BackupStore
     private let address: ActorAddress
-    private let cluster: String
-    private let timeline: String?
+    private let writer: String
 
-    /// - Parameter timeline: The deployment's timeline (D311), or nil for the images of earlier releases.
-    init(of address: ActorAddress, cluster: String, timeline: String?, folder: BackupFolder) {
+    /// - Parameter writer: The deployment's timeline (D311). Release 0.8 and earlier used the cluster ID.
+    init(of address: ActorAddress, writer: String, folder: BackupFolder) {
         store = folder.store
         self.address = address
-        self.cluster = cluster
-        self.timeline = timeline
+        self.writer = writer
     }
 
-    private var writer: String { timeline ?? cluster }
-    private var markerPath: String { "\(Self.directory)/\(filePrefix(of: writer)).unfinished" }
+    private var hash: String { String(XXH64.hash(Array("\(writer)/\(address)".utf8)), radix: 16) }
+    private var markerPath: String { "\(Self.directory)/\(hash).unfinished" }
 
-    private func filePrefix(of writer: String) -> String {
-        String(XXH64.hash(Array("\(writer)/\(address)".utf8)), radix: 16)
-    }
-
-    private func imagePath(_ number: Int) -> String {
-        "\(Self.directory)/\(filePrefix(of: writer))-\(number).actor"
-    }
-
-    /// Counts the saved images, which are numbered consecutively from 1.
-    func count() async throws(OperatorFailure) -> Int {
-        count(of: writer, in: try await store.list(Self.directory))
-    }
-
-    private func count(of writer: String, in files: [String: StoredFile]) -> Int {
-        let prefix: String = filePrefix(of: writer)
-        var count = 0
-        while files["\(prefix)-\(count + 1).actor"] != nil {
-            count += 1
-        }
-        return count
-    }
-
-    /// Returns how the names of the current order files begin. Each continues with `TIMELINE_NUMBER`, and
-    /// records that this image is newer than the last one without a timeline. A copied folder would lose an
-    /// order that relied on the times of its files.
-    private func orderPrefix(in files: [String: StoredFile]) -> String {
-        "\(filePrefix(of: cluster))-\(count(of: cluster, in: files))_before_"
-    }
-
-    /// Returns the timelines whose last image is newer than all images without a timeline.
-    func laterTimelines() async throws(OperatorFailure) -> [String] {
-        let files: [String: StoredFile] = try await store.list(Self.directory)
-        let prefix: String = orderPrefix(in: files)
-        return files.keys.filter { $0.hasPrefix(prefix) }.sorted().compactMap { name in
-            let parts: [String] = name.dropFirst(prefix.count).components(separatedBy: "_")
-            guard parts.count == 2, Int(parts[1]) == count(of: parts[0], in: files) else { return nil }
-            return parts[0]
-        }
+    /// Returns the saved copies, oldest first.
+    func copies() async throws(OperatorFailure) -> [SavedCopy] {
+        let all: [SavedCopy] = try await store.list(Self.directory).keys.compactMap(SavedCopy.init(file:))
+        let hash: String = hash
+        return all.filter { $0.hash == hash }.sorted { $0.number < $1.number }
     }
 
     /// Reads the marker. Returns nil if it is missing or damaged.
@@ -78,49 +43,103 @@ struct ReplacedImages {
         }
     }
 
-    private func numberToUndo() async throws(OperatorFailure) -> Int {
-        if let number = try await unfinishedRestore()?.undoes { return number }
-        return try await count()
+    /// Returns the copy with a name. Without a name, returns the copy that the last restore saved.
+    func copy(named name: String?) async throws(OperatorFailure) -> SavedCopy? {
+        let all: [SavedCopy] = try await copies()
+        if let name { return all.first { $0.name == name } }
+        // An undo saves a copy too, so its retry needs the one that it was restoring.
+        guard let number = try await unfinishedRestore()?.undoes else { return all.last }
+        return all.first { $0.number == number }
     }
 
-    /// The image that the last restore replaced, or `nil` if there was no restore.
-    func imageToUndo() async throws(OperatorFailure) -> ActorImage? {
-        let name = imagePath(try await numberToUndo())
-        guard let bytes = try await store.read(name) else { return nil }
+    func image(of copy: SavedCopy) async throws(OperatorFailure) -> ActorImage {
+        let location: String = store.path(copy.path)
+        guard let bytes = try await store.read(copy.path) else { throw .ended("cannot read \(location)") }
         do {
             return try ActorImage.decode(bytes)
         } catch {
-            throw .ended("cannot read \(store.path(name)): \(error)")
+            throw .ended("cannot read \(location): \(error)")
         }
     }
 
-    /// Stores the next image, and then marks the restore as unfinished. The image is durable first, because a
-    /// retry that finds the marker saves no image.
-    func save(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
+    /// Stores the next copy, and then marks the restore as unfinished. The copy is durable first, because a
+    /// retry that finds the marker saves none.
+    func save(
+        _ image: ActorImage, isUndo: Bool, staysParked: Bool
+    ) async throws(OperatorFailure) -> SavedCopy {
         do {
-            // An undo saves an image too, so a retry needs the number of the image that it was restoring.
-            let undoneNumber = isUndo ? try await numberToUndo() : nil
-            let restore = UnfinishedRestore(undoes: undoneNumber, staysParked: staysParked)
-            let files: [String: StoredFile] = try await store.list(Self.directory)
-            let number: Int = count(of: writer, in: files) + 1
-            if let timeline {
-                let orderFile: String = "\(orderPrefix(in: files))\(timeline)_\(number)"
-                try await store.write(Array("\n".utf8), to: "\(Self.directory)/\(orderFile)")
-            }
-            try await store.write(image.encoded(), to: imagePath(number))
+            let undone: SavedCopy? = isUndo ? try await copy(named: nil) : nil
+            let restore = UnfinishedRestore(undoes: undone?.number, staysParked: staysParked)
+            let nowMillis = Int(Date().timeIntervalSince1970 * 1_000)
+            let lastNumber: Int = try await copies().last?.number ?? 0
+            let saved = SavedCopy(hash: hash, number: max(nowMillis, lastNumber + 1), writer: writer)
+            try await store.write(image.encoded(), to: saved.path)
             try await store.sync(Self.directory)
             try await store.write(Array(JSONEncoder().encode(restore)), to: markerPath)
             try await store.sync(Self.directory)
+            return saved
         } catch {
             throw .ended("nothing was restored, because the copy for --undo could not be saved: \(error)")
         }
     }
 
     /// Reverts `save` after a restore that changed nothing, so that `--undo` applies to the previous restore.
-    func discardLast() async throws(OperatorFailure) {
+    func discard(_ copy: SavedCopy) async throws(OperatorFailure) {
         try await finish()
-        try await store.delete(imagePath(await count()))
+        try await store.delete(copy.path)
     }
 
     func finish() async throws(OperatorFailure) { try await store.delete(markerPath) }
+}
+
+// MARK: Expiry
+
+extension ReplacedImages {
+    /// The oldest data of an on-demand or a continuous backup.
+    private struct BackupStart {
+        /// Nil if the backup's manifest is unreadable.
+        let writer: String?
+        let time: UInt64
+    }
+
+    /// Deletes the files from before `horizon`, unless their deployment still has an older backup. A file that
+    /// does not name its deployment stays while any deployment has one.
+    /// - Parameter horizon: The time of the caller's oldest remaining backup, in microseconds since 1970.
+    static func expire(before horizon: UInt64, in store: any BackupStore) async throws {
+        var expired: [(file: String, writer: String?, time: UInt64)] = []
+        for (file, attributes) in try await store.list(directory) where isOwn(file) {
+            let copy: SavedCopy? = SavedCopy(file: file)
+            let modifiedSeconds = UInt64(max(0, attributes.modifiedAt.timeIntervalSince1970))
+            // Use whole seconds, as the name of a backup does.
+            let time: UInt64 = (copy?.savedAtSeconds ?? modifiedSeconds) * 1_000_000
+            if time <= horizon { expired.append((file, copy?.writer, time)) }
+        }
+        guard !expired.isEmpty else { return }
+        let starts: [BackupStart] = try await backupStarts(in: BackupFolder(store: store))
+        for (file, writer, time) in expired {
+            let hasOlderBackup: Bool = starts.contains {
+                $0.time < time && (writer == nil || $0.writer == nil || $0.writer == writer)
+            }
+            if !hasOlderBackup { try await store.delete("\(directory)/\(file)") }
+        }
+    }
+
+    /// Whether any release has written this file. A shared bucket can contain those of other applications.
+    private static func isOwn(_ file: String) -> Bool {
+        let isMarker: Bool = file.wholeMatch(of: /[0-9a-f]{1,16}(\.unfinished|-\d+_before_.+)/) != nil
+        return isMarker || SavedCopy(file: file) != nil
+    }
+
+    private static func backupStarts(in folder: BackupFolder) async throws -> [BackupStart] {
+        var starts: [BackupStart] = []
+        for entry in try await folder.backups() {
+            guard let time = RestorePoint.parseTime(entry.name) else { continue }
+            starts.append(BackupStart(writer: try? entry.manifest.get().writer, time: time))
+        }
+        for catalog in try await folder.catalogs() {
+            let time: UInt64 = max(catalog.startedAt, catalog.earliestTime)
+            starts.append(BackupStart(writer: catalog.timeline.name, time: time))
+        }
+        return starts
+    }
 }

@@ -25,6 +25,7 @@ extension Catalog {
         try await deleteGenerations(except: needed)
         try await deleteBaseBackups(unusedBy: needed, generationFiles: generationFiles)
         try await deleteHeartbeats(exceptOf: Set(needed.map(\.node)))
+        try await ReplacedImages.expire(before: horizon, in: timeline.store)
     }
 
     /// Returns the generations whose metadata, base backups or segments are needed from `horizon` onward.

@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBackup
 import ApusBase
 import ApusProtocol
@@ -10,11 +11,12 @@ import Foundation
 extension ActorsCommand {
     struct Restore: NodeCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Restore one actor from a backup while the node keeps running.",
+            abstract: "Restore one actor's state and database from a backup while the node keeps running.",
             discussion: """
-                Without --yes, the command only shows what would be restored. With --yes, it first \
-                saves the actor's current data in the backup folder, so that you can revert the \
-                restore with --undo.
+                The actor's run, queues and schedules do not change. A deleted actor returns with all of them.
+
+                Without --yes, the command only shows what would be restored. With --yes, it first saves a \
+                copy of the actor in the backup folder, and prints a name that --at accepts.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -28,11 +30,18 @@ extension ActorsCommand {
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
-        @Flag(help: "Revert the last restore of this actor.")
+        @Flag(help: "Restore the copy that the last restore of this actor saved.")
         var undo = false
 
         @Flag(help: "Restore the actor even if the backup may lack some of its changes.")
         var acceptDataLoss: Bool = false
+
+        @Option(
+            name: .customLong("repeat"),
+            help: ArgumentHelp(
+                "Pass '*' to restore a deleted actor whose run, messages or schedules can repeat work.",
+                valueName: "name"))
+        var repeats: [String] = []
 
         @Flag(help: "Restore the actor. Without it, the command only shows a preview.")
         var yes = false
@@ -45,50 +54,75 @@ extension ActorsCommand {
         func validate() throws {
             try s3.validate(location: from)
             if undo, selection.at != nil { throw ValidationError("--at and --undo cannot be used together") }
+            guard repeats.allSatisfy({ $0 == "*" }) else {
+                throw ValidationError("--repeat accepts only '*', because a deleted actor returns whole")
+            }
         }
 
         func run(on node: NodeConnection) async throws {
-            // The file for --undo contains all of the actor's data, so keep it private.
+            // The saved copy contains all of the actor's data, so keep it private.
             umask(0o077)
             let address = try target.address
-            let person = ManagementArguments.operatorName(attribution.by)
-            let folder = try s3.folder(at: from)
             var restore = ActorRestore(
-                address: address, node: node, folder: folder, operatorName: person, reason: attribution.reason
-            )
-            var point = undo ? nil : try await restore.restorePoint(at: selection.at, of: selection.cluster)
-            point?.acceptsDataLoss = acceptDataLoss
-            if let point, !common.json { Console.print(point.summary) }
-            let name = point?.name
-            let image =
-                if let point {
-                    try await restore.image(in: point) { $0.print(isJSON: common.json) }
-                } else {
-                    try await restore.replacedImage(in: selection.cluster) {
-                        Console.printError("warning: \($0)")
-                    }
-                }
-            let source = name.map { "backup \($0)" } ?? RestoreReview.undoSource
-            let plan: [String] = undo ? image.undoSummary : image.summary
-            if !common.json { Console.print(["\(address) in \(source):"] + plan) }
-            var report = RestoredActorReport(address, image, from: point, plan: plan)
-            let review = await RestoreReview(
-                restoring: image, to: address, isUndo: undo,
-                followsRestore: try await restore.hasFinishedRestore(), at: node)
-            let warnings: [String] = review.warnings.map { "warning: \($0)" }
-            for warning in warnings { Console.printError(warning) }
-            report.plan += warnings
+                address: address, node: node, folder: try s3.folder(at: from),
+                operatorName: ManagementArguments.operatorName(attribution.by), reason: attribution.reason)
+            restore.repeats = repeats
+            var report = RestoredActorReport(kind: address.kind.name, key: address.key.parts)
+            let (image, source) = try await loadImage(with: &restore, noting: &report)
+            let scope: ActorImage.Scope = try await restore.scope(for: image)
+            report.scope = scope.rawValue
+            report.plan = image.summary(of: scope)
+            if !common.json { Console.print(["\(address) in \(source):"] + report.plan.map { "  " + $0 }) }
+            let work = RevivedWork(in: image)
+            let needsRepeat: Bool = scope == .whole && !work.isEmpty
             guard yes, !preview else {
-                let advice: String = "pass --yes\(preview ? " without --preview" : "") to restore the actor"
+                let flags: String = needsRepeat ? "--yes --repeat '*'" : "--yes"
+                let advice: String =
+                    "pass \(flags)\(preview ? " without --preview" : "") to restore the actor"
                 Console.print(report, asJSON: common.json, or: ["nothing was changed; \(advice)"])
                 return
             }
-            let isParked = try await restore.apply(
-                image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
+            if needsRepeat, repeats.isEmpty {
+                throw OperatorFailure.refused(work.refusal(choices: [acceptingRemedy(for: address)]))
+            }
+            let outcome = try await restore.apply(image, scope, from: source, isUndo: undo)
             report.changed = true
-            report.parked = isParked
-            let result: [String] = await review.describeResult(isParked: isParked)
-            Console.print(report, asJSON: common.json, or: result)
+            report.parked = outcome.staysParked
+            if scope == .data { report.savedCopy = outcome.savedCopy?.name }
+            var lines: [String] = [
+                "\(address) was restored\(outcome.staysParked ? " and is still parked" : "")"
+            ]
+            if let name = report.savedCopy {
+                lines.append("its previous data is saved as \(name); restore that with --undo, or with --at")
+            }
+            Console.print(report, asJSON: common.json, or: lines)
+        }
+
+        private func acceptingRemedy(for address: ActorAddress) -> Remedy {
+            var words: [String] = ["actors", "restore", "\(address)", "--from", from]
+            if let time = selection.at { words += ["--at", time] }
+            if let cluster = selection.cluster { words += ["--cluster", cluster] }
+            if undo { words.append("--undo") }
+            if acceptDataLoss { words.append("--accept-data-loss") }
+            words += ["--yes", "--repeat", "*"]
+            return Remedy("to repeat that work", arguments: words)
+        }
+
+        /// Returns the selected image, and the name of its origin.
+        private func loadImage(
+            with restore: inout ActorRestore, noting report: inout RestoredActorReport
+        ) async throws -> (image: ActorImage, source: String) {
+            if undo || selection.at.map(SavedCopy.isName) == true {
+                let (image, name) = try await restore.savedImage(named: selection.at, in: selection.cluster)
+                return (image, "copy \(name)")
+            }
+            var point: RestorePoint = try await restore.restorePoint(at: selection.at, of: selection.cluster)
+            point.acceptsDataLoss = acceptDataLoss
+            if !common.json { Console.print(point.summary) }
+            report.backup = point.name
+            report.timeline = point.timeline ?? point.manifest.cluster
+            let image: ActorImage = try await restore.image(in: point) { $0.print(isJSON: common.json) }
+            return (image, "backup \(point.name)")
         }
     }
 }
@@ -97,70 +131,34 @@ extension ActorsCommand {
 private struct RestoredActorReport: Encodable {
     var kind: String
     var key: [String]
-    /// The backup's name. `--undo` uses none.
+    /// The backup's name. The restore of a saved copy has none.
     var backup: String?
     var timeline: String?
-    /// Whether the actor is in the backup. Otherwise, the restore deletes it.
-    var existed: Bool
+    /// `data` for an existing actor, and `whole` for a deleted one.
+    var scope: String?
     /// The lines of the preview.
-    var plan: [String]
+    var plan: [String] = []
     var changed: Bool = false
     var parked: Bool?
-
-    init(_ address: ActorAddress, _ image: ActorImage, from point: RestorePoint?, plan: [String]) {
-        kind = address.kind.name
-        key = address.key.parts
-        backup = point?.name
-        timeline = point.map { $0.timeline ?? $0.manifest.cluster }
-        existed = image.head != nil
-        self.plan = plan.map { $0.trimmingCharacters(in: .whitespaces) }
-    }
+    /// The name of the copy that the command has saved.
+    var savedCopy: String?
 }
 
 extension ActorImage {
-    /// A description of an undo, which has no backup from which to restore blobs.
-    var undoSummary: [String] {
-        guard head != nil else { return summary }
-        return summary + ["blobs that were deleted since the copy was saved will not return"]
-    }
-
-    /// A description of the restore, for the operator to confirm.
-    var summary: [String] {
-        guard let head else {
-            return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
-        }
+    /// Describes a restore, for the operator to confirm.
+    func summary(of scope: Scope) -> [String] {
         func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
-        let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
-        let suspension: String? = run.flatMap { $0.workflowStatus.isSuspended ? $0.workflowStatus.name : nil }
-        let progress: String = suspension ?? "in progress"
-        var lines = [
-            "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
-            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : progress)",
-            "  history   \(count(.history))", "  messages  \(count(.message))",
-            "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
+        let state = String(decoding: DateMarker.asText(head?.state ?? []), as: UTF8.self)
+        let databaseBytes = UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)
+        let data: [String] = [
+            "state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
+            "database  \(Phrases.bytes(databaseBytes))",
         ]
-        if run?.status.hasEnded != true {
-            let condition: String = suspension.map { " once it is no longer \($0)" } ?? ""
-            lines.append(
-                """
-                the run will continue from this point\(condition): later steps, calls and messages to other \
-                actors will be repeated
-                """)
-            lines.append(
-                "steps and calls keep their idempotency keys until a message has a different body or key")
-        }
-        if count(.schedule) > 0 { lines.append(BackupCommand.Restore.repeatedFiringsWarning) }
-        lines += [
-            run?.status.hasEnded == true
-                ? "newer messages that are waiting or in progress will stay queued, but this run has ended"
-                : "newer messages that are waiting or in progress will be delivered to the restored run",
-            """
-            newer messages that the run has finished lose their effects and will not be delivered again; \
-            if you resend them with new keys, their steps get new idempotency keys too
-            """,
-            "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
+        guard scope == .whole else { return data + ["the run, the queues and the schedules will not change"] }
+        return data + [
+            "run       \(run?.status.name ?? "pending")", "history   \(count(.history))",
+            "messages  \(count(.message))",
+            "the actor does not exist, and will return with its run, its queues and its schedules",
         ]
-        return lines
-            + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
     }
 }

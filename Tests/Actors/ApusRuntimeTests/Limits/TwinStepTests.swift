@@ -160,15 +160,16 @@ struct TwinStepTests {
         return [.running, .failed, .runningAgain].contains(stage)
     }
 
-    /// Saves the actor, starts another attempt, and returns to the saved image.
+    /// Saves the actor, starts another attempt, and restores the saved data.
     private func restoreActor(of run: TwinRun) async throws {
         try await run.send(.park(reason: ""))
         var pieces: [String] = []
         for number in UInt64(0)..<10 {
             let reply = try await run.node.perform("lab", "a", .steer(Steering(.readImage(piece: number))))
             let piece = try #require(SteeringOutcome(reply.blobOutput)).detail
-            pieces.append(piece)
-            if try ActorImage.decode(#require(Base64.decode(piece))).isLast { break }
+            let chunk = try ActorImage.decode(#require(Base64.decode(piece)))
+            pieces.append(chunk.piece(for: .data))
+            if chunk.isLast { break }
         }
         try await run.send(.release)
         try await run.startAttempt()

@@ -83,34 +83,6 @@ struct LongQueueTests {
         }
     }
 
-    @Test("A restore brings back the stored messages, and keeps those that arrived later")
-    func restoreRebuildsTheIndex() async throws {
-        let notes = try await runLive(Self.consumer(of: 4)) { node in
-            usePaging(node)
-            try await node.create("lab", "a", input: #"{"start":0}"#)
-            try await send(["a", "b", "c"], node)
-            _ = try await node.manage("lab", "a", .park(reason: ""))
-            var pieces: [String] = []
-            for number in UInt64(0)..<2 {
-                let reply = try await node.perform("lab", "a", .steer(Steering(.readImage(piece: number))))
-                pieces.append(try #require(SteeringOutcome(reply.blobOutput)).detail)
-            }
-            _ = try await node.manage("lab", "a", .release)
-            _ = try await node.manage("lab", "a", .purge(queue: "chores"))
-            try await send(["d"], node)
-            _ = try await node.manage("lab", "a", .park(reason: ""))
-            for piece in pieces {
-                _ = try await node.manage("lab", "a", .restore(piece: piece, source: "test"))
-            }
-            _ = try await node.manage("lab", "a", .release)
-            try await node.send("lab", "a", "numbers", "1")
-            #expect(try await node.settledStatus() == "completed")
-            #expect(try storedCount(of: .queueIndex, node.store) == 0)
-            return try await node.notes()
-        }
-        #expect(notes == #"["a","b","c","d"]"#)
-    }
-
     @Test(
         "A purge deletes only its queue's messages, and fails their waiting senders",
         arguments: [false, true])

@@ -138,17 +138,23 @@ struct QueueBatchTests {
         #expect(try storedCount(of: .message, on: node) == 0)
     }
 
-    private func readPiece(_ number: Int, on node: SteppedNode) throws -> (text: String, image: ActorImage) {
+    private func readPiece(_ number: Int, on node: SteppedNode) throws -> ActorImage {
         let reply = try node.perform(.steer(Steering(.readImage(piece: UInt64(number)))), on: Self.path)
         let text = try #require(SteeringOutcome(reply.blobOutput)).detail
-        return (text, try ActorImage.decode(#require(Base64.decode(text))))
+        return try ActorImage.decode(#require(Base64.decode(text)))
     }
 
-    private func readImage(on node: SteppedNode) throws -> [(text: String, image: ActorImage)] {
+    private func readImage(on node: SteppedNode) throws -> [ActorImage] {
         try node.command(.park(reason: ""), on: Self.path)
         var pieces = [try readPiece(0, on: node)]
-        while pieces.last?.image.isLast == false { pieces.append(try readPiece(pieces.count, on: node)) }
+        while pieces.last?.isLast == false { pieces.append(try readPiece(pieces.count, on: node)) }
         return pieces
+    }
+
+    private func restore(_ chunk: ActorImage, on node: SteppedNode) throws {
+        var steering = Steering(.restore(piece: chunk.piece(for: .whole), source: "test"))
+        steering.repeats = ["*"]
+        try node.perform(.steer(steering), on: Self.path)
     }
 
     @Test(
@@ -160,13 +166,14 @@ struct QueueBatchTests {
         let pieces = try readImage(on: node)
         // A new activation has no cursor.
         node.restart()
-        #expect(try readPiece(pieces.count - 1, on: node).image == pieces.last?.image)
-        try node.command(.release, on: Self.path)
-        try fill(0...0, on: node)
-        try node.command(.park(reason: ""), on: Self.path)
+        #expect(try readPiece(pieces.count - 1, on: node) == pieces.last)
+        try node.perform(.destroy, on: Self.path)
+        // The first attempt ends before its last chunk, and a new message arrives.
+        for piece in pieces.dropLast() { try restore(piece, on: node) }
+        try node.send(#"{"number":0,"padding":""}"#, to: "parcels", of: Self.path)
         for piece in pieces {
-            for _ in 0..<(piece.image.isLast ? 1 : 2) {
-                try node.command(.restore(piece: piece.text, source: "test"), on: Self.path)
+            for _ in 0..<(piece.isLast ? 1 : 2) {
+                try restore(piece, on: node)
                 #expect(
                     try storedCount(of: .queueIndex, on: node) == 2 * storedCount(of: .message, on: node) + 1)
             }
@@ -175,26 +182,6 @@ struct QueueBatchTests {
         try node.command(.release, on: Self.path)
         let expected = (Array(1...count) + [0]).prefix(100).map(String.init).joined(separator: ",")
         #expect(try receivedNumbers(after: "take", on: node) == "[\(expected)]")
-    }
-
-    @Test("A200: a restore forgets the keys of lost messages that are only in storage")
-    func restoreForgetsStoredKeys() throws {
-        let node = try SteppedNode(ParcelRooms()) {
-            $0.queueWindowBytesMax = 0
-            $0.loadedKeysMax = 0
-        }
-        try node.perform(.action("deliver", input: Payload("1")), on: Self.path)
-        let pieces = try readImage(on: node)
-        try node.command(.release, on: Self.path)
-        try node.perform(.action("deliver", input: Payload("2")), on: Self.path)
-        try node.command(.purge(queue: "parcels"), on: Self.path)
-        try node.command(.park(reason: ""), on: Self.path)
-        for piece in pieces { try node.command(.restore(piece: piece.text, source: "test"), on: Self.path) }
-        try node.command(.release, on: Self.path)
-        for number in [1, 2, 2] {
-            try node.perform(.action("deliver", input: Payload("\(number)")), on: Self.path)
-        }
-        #expect(try receivedNumbers(after: "take", on: node) == "[1,2]")
     }
 }
 #endif

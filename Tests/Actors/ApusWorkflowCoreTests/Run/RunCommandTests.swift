@@ -113,17 +113,6 @@ struct RunCommandTests {
         #expect(children.linked == ["b", "starting"])
     }
 
-    @Test("A restored run expects the linked children that it started after the backup")
-    func restoredRunExpectsLinkedChildren() {
-        var run = RunCoreTests.run()
-        var restored = run.record
-        _ = run.adopt(child: "old")
-        for child in ["known", "later"] { _ = run.adopt(child: child, isKnownLinked: true) }
-        restored.children = ["known"]
-        restored.expectChildren(of: run.record)
-        #expect(restored.startingChildren == ["later"])
-    }
-
     @Test("The list of children has no duplicates and is bounded")
     func childrenAreKeptOnceAndUpToALimit() {
         var run = RunCoreTests.run()

@@ -88,23 +88,35 @@ struct Backups: Feature {
         case .restoreActor(let index):
             guard !backup.actors.isEmpty else { return }
             let key = backup.actors[index % backup.actors.count]
-            // A parent can restart its paused child at any time.
-            let staysPaused: Bool = world.actor(key).status == "paused" && key != ActorKeys.child
-            try await world.runCLI(
-                ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"] + backup.options,
-                port: deployment.ports[0])
-            if staysPaused {
-                let status: String? = try await world.get(world.actor(key).path).body["run"]?["status"]?
-                    .string
-                try verify(
-                    ["paused", "completed", "failed", "cancelled"].contains(status),
-                    "a restore does not resume a paused run", status ?? "no status")
-            }
-            if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
+            try await restore(world.actor(key), from: backup)
         case .pruneFromOtherCluster where !world.isReference && backup.options.isEmpty:
             try await prune(backup.folder, world)
         case .pruneFromOtherCluster: break
         }
+    }
+
+    /// Restores a deleted actor whole. For an existing one, checks that its history stays, and then undoes the
+    /// restore, because the models of the features assume that the state agrees with the run.
+    private func restore(_ actor: TestActor, from backup: Backup) async throws {
+        let world: World = actor.world
+        let port: Int = world.deployment.ports[0]
+        let command: [String] = ["actors", "restore", "subject", actor.key, "--from", backup.folder, "--yes"]
+        guard let model = backup.models[actor.key] else { return }
+        guard actor.exists else {
+            try await world.runCLI(command + backup.options + ["--repeat", "*"], port: port)
+            actor.restoreModel(from: model, .actor)
+            return
+        }
+        if !actor.isParked { try await actor.sendCommand("park") }
+        let before: JSONValue? = try await world.get(actor.path + "/history").body["entries"]
+        try await world.runCLI(command + backup.options, port: port)
+        let after: JSONValue? = try await world.get(actor.path + "/history").body["entries"]
+        try verify(
+            before?.array?.count == after?.array?.count, "a restore does not move a run", actor.runSummary)
+        let storage: [String] = backup.options.first == "--at" ? Array(backup.options[2...]) : backup.options
+        try await world.runCLI(command + storage + ["--undo"], port: port)
+        if !actor.isParked { try await actor.sendCommand("release") }
+        actor.restoreModel(from: model, .actor, only: Blobs.self)
     }
 
     /// Restores a backup into one directory or, for some clusters, in two shares. Returns the directories.

@@ -133,24 +133,9 @@ struct Queues: Feature {
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        guard scope == .actor else {
-            self = backup
-            return
-        }
-        // Expect the backup's messages and any newer unprocessed messages. The restore undoes the newer
-        // messages that were already processed.
-        let processed = actor.list(Self.name)
-        let unprocessed = deadlineByMessage.filter {
-            !processed.contains($0.key) && !backup.sentIDs.contains($0.key)
-        }
-        deadlineByMessage = backup.deadlineByMessage.merging(
-            backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
-        // Forget the deduplication keys of reverted messages, because those messages can be sent again.
-        let kept = usedKeys?.filter { backup.sentIDs.contains($1) || unprocessed[$1] != nil }
-        usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatableIDs.isEmpty ? nil : kept
-        mayHaveEnded = backup.mayHaveEnded
-        repeatableIDs.formUnion(backup.repeatableIDs)
-        sentIDs.formUnion(backup.sentIDs)
+        self = backup
+        // The deletion has kept some of the newer deduplication keys, and dropped others.
+        if scope == .actor { usedKeys = nil }
     }
 
     static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {

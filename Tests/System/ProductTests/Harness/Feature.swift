@@ -91,7 +91,7 @@ enum ActorEvent: Equatable {
 }
 
 enum RestoreScope {
-    /// One actor, restored with `apus actors restore`.
+    /// One deleted actor, restored with `apus actors restore`.
     case actor
     /// The whole deployment, restored with `apus backup restore`.
     case deployment

@@ -57,8 +57,8 @@ struct TestActor {
         world.models[key]?.features.lazy.compactMap { $0 as? F }.first ?? F()
     }
 
-    /// Restores the models of all features.
-    func restoreModel(from backup: ActorModel, _ scope: RestoreScope) {
+    /// Restores the models of all features, or of one.
+    func restoreModel(from backup: ActorModel, _ scope: RestoreScope, only: (any Feature.Type)? = nil) {
         func restored<F: Feature>(_ current: F, _ saved: any Feature) -> any Feature {
             var feature = current
             feature.restore(from: saved as? F ?? F(), scope, self)
@@ -67,6 +67,7 @@ struct TestActor {
         var features = world.models[key]?.features ?? []
         for index in features.indices {
             let current: any Feature = features[index]
+            if let only, type(of: current) != only { continue }
             let result: any Feature = restored(current, backup.features[index])
             features[index] = result
         }

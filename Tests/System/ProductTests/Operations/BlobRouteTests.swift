@@ -130,7 +130,10 @@ struct BlobRouteTests {
         _ = try await wire.send("DELETE album/b")
         #expect(try await wire.send("GET \(path)").status == 404)
         try await world.runCLI(
-            ["actors", "restore", "album", "b", "--from", folder, "--yes", "--reason", "ticket 7"],
+            [
+                "actors", "restore", "album", "b", "--from", folder, "--yes", "--repeat", "*", "--reason",
+                "ticket 7",
+            ],
             port: wire.port)
         let isRestored = try await wire.send("GET \(path)").text == text
         #expect(isRestored)

@@ -205,11 +205,6 @@ struct ActorRun {
         settled { run.offers.deliverDirectly(message, then: then) }
     }
 
-    /// Requeues the messages that the run has received but not completed.
-    func requeueUncompletedMessages() -> [TurnOperation] {
-        HeldMessages(in: shared.core.history).all.map(run.taken.reinsert)
-    }
-
     /// Sets the request that awaits the reply to a message that the run has already received. Returns the
     /// operation that stores the updated history entry.
     func setRequester(_ requester: [UInt8], of index: Int, at node: WorkflowCore.Node) -> TurnOperation {

@@ -28,6 +28,14 @@ package struct ActorImage: Hashable, Sendable {
         }
     }
 
+    /// The part of an image that a restore applies.
+    package enum Scope: String, Sendable {
+        /// The state and the database, which replace those of an existing actor.
+        case data
+        /// Everything, for an actor that does not exist.
+        case whole
+    }
+
     /// The item spaces that an image includes, in order. Messages are last, so that a message that arrives
     /// while the image is read in chunks does not shift the other items.
     package static let spaces: [ItemSpace] = [
@@ -72,6 +80,31 @@ package struct ActorImage: Hashable, Sendable {
         self = try Self(actor, at: file.appliedEnd.position) { (space) throws(StoreError) in
             try file.items(of: actor.id, space: space)
         }
+    }
+
+    /// Returns the image without the parts that a restore of `scope` ignores.
+    package func limited(to scope: Scope) -> ActorImage {
+        guard scope == .data else { return self }
+        var image: ActorImage = self
+        image.head?.run = []
+        image.head?.input = []
+        image.items.removeAll { $0.space != .page }
+        return image
+    }
+
+    /// Returns this chunk as the argument of the command `restore`. Release 0.11 would restore the run of an
+    /// existing actor, and rejects this text.
+    package func piece(for scope: Scope) -> String {
+        "\(scope.rawValue):" + String(decoding: Base64.encode(encoded()), as: UTF8.self)
+    }
+
+    /// Decodes the result of `piece(for:)`.
+    package static func decode(piece: String) throws(WireError) -> (chunk: ActorImage, scope: Scope) {
+        let fields: [Substring.UTF8View] = piece[...].utf8.split(separator: UInt8(ascii: ":"), maxSplits: 1)
+        let texts: [String] = fields.map { String(decoding: $0, as: UTF8.self) }
+        guard texts.count == 2, let scope = Scope(rawValue: texts[0]), let bytes = Base64.decode(texts[1])
+        else { throw .invalid("its form is unknown; use the `apus` tool from the node's release") }
+        return (try decode(bytes).limited(to: scope), scope)
     }
 
     /// Splits the image into chunks: first the head, then the items in chunks of about 1 MiB.
