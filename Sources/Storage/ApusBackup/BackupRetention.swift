@@ -103,6 +103,10 @@ package struct BackupRetention: Sendable {
             return released.contains(name) || (isAbandoned && !isShared)
         }
         try await delete(deletable)
+        if !expiredNames.isEmpty {
+            let kept: [SavedBackup] = candidates.map(\.backup).filter { !expiredNames.contains($0.name) }
+            try await expireSavedCopies(before: kept + [newest])
+        }
 
         var remainder = Remainder()
         remainder.divergentBackups = expiry.divergentNames
@@ -113,6 +117,12 @@ package struct BackupRetention: Sendable {
         remainder.unlistedFileCount = unused.count - deletable.count
         remainder.endedWriters = await writers(of: foreign, endedBefore: newest)
         return remainder
+    }
+
+    /// Deletes the data that `apus actors restore` saved before the oldest of the kept backups.
+    private func expireSavedCopies(before kept: [SavedBackup]) async throws {
+        guard let horizon = kept.compactMap({ RestorePoint.parseTime($0.name) }).min() else { return }
+        try await ReplacedImages.expire(before: horizon, in: store)
     }
 
     /// Deletes the files that failed backups left over a day ago, so that they cannot fail the next backup by

@@ -94,7 +94,7 @@ private struct Site {
         let folder = BackupFolder(store: InterruptedStore(store, afterDeletions: deletionsMax))
         var retention = BackupRetention(in: folder, of: Self.timeline)
         retention.newBackup = .init(name: try #require(names.last), earlierNames: Set(names.dropLast()))
-        retention.predecessors = predecessors
+        retention.ownership = BackupOwnership(writer: Self.timeline, predecessors: predecessors)
         return try await retention.prune(toNewest: count).divergentBackups
     }
 }
@@ -165,6 +165,18 @@ struct BackupExpiryTests {
         site.store.delete("parts/0-3-3.db")
         await #expect(throws: OperatorFailure.self) { try await site.prune(keeping: 1) }
         #expect(site.backups.count == 3)
+    }
+
+    @Test("An actor's saved copy expires with the last backup from before it")
+    func savedCopyExpiresWithBackups() async throws {
+        var site = Site()
+        let savedAtMillis: UInt64 = try #require(RestorePoint.parseTime("2001-06-01")) / 1_000
+        site.store.write([0], to: "replaced/ab-\(savedAtMillis)_\(Site.timeline).actor")
+        for logs in [[[1]], [[1, 2]], [[1, 2, 3]]] { try site.save(logs) }
+        #expect(try await site.prune(keeping: 2) == [])
+        #expect(site.store.list("replaced").count == 1)
+        #expect(try await site.prune(keeping: 1) == [])
+        #expect(site.store.list("replaced").isEmpty)
     }
 
     @Test("The backups of a predecessor expire although they have later changes")
