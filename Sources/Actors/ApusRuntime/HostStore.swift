@@ -62,9 +62,9 @@ package protocol HostStore: AnyObject, Sendable {
     func itemBatch(
         from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> ItemBatch
-    /// Measures the items from the identifier `first`, without loading them.
+    /// Measures up to `limit` items from the identifier `first`, without loading them.
     func itemTotals(
-        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> ItemTotals
     /// Returns the body of one item. Callable from any thread.
     func item(
@@ -133,9 +133,9 @@ extension HostStore {
 
     /// Reads the items, which is adequate for in-memory stores.
     package func itemTotals(
-        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> ItemTotals {
-        let found = try items(from: first, limit: .max, of: actor, in: partition, space: space)
+        let found = try items(from: first, limit: limit, of: actor, in: partition, space: space)
         return ItemTotals(count: found.count, byteCount: found.reduce(0) { $0 + $1.body.count })
     }
 

@@ -75,9 +75,9 @@ extension StoreOnDisk {
         try base.itemBatch(from: first, limit: limit, of: actor, in: partition, space: space)
     }
     package func itemTotals(
-        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> ItemTotals {
-        try base.itemTotals(from: first, of: actor, in: partition, space: space)
+        try base.itemTotals(from: first, limit: limit, of: actor, in: partition, space: space)
     }
     package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?

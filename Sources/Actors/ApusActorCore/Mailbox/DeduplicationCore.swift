@@ -110,7 +110,7 @@ package struct DeduplicationCore: Sendable {
     /// Ends the loading, and leaves the remaining keys in storage.
     package mutating func stopLoading() {
         assert(areSessionsLoaded, "sessions are always in memory")
-        hasUnloadedKeys = firstUnloadedID != nil
+        if firstUnloadedID != nil { hasUnloadedKeys = true }
         firstUnloadedID = nil
     }
 

@@ -253,7 +253,7 @@ struct StoredItems: ActorStorage {
         try store.itemBatch(from: id, limit: limit, of: actor, in: partition, space: space)
     }
 
-    func totals(from id: [UInt8] = [], in space: ItemSpace) throws -> ItemTotals {
-        try store.itemTotals(from: id, of: actor, in: partition, space: space)
+    func totals(from id: [UInt8] = [], limit: Int = .max, in space: ItemSpace) throws -> ItemTotals {
+        try store.itemTotals(from: id, limit: limit, of: actor, in: partition, space: space)
     }
 }

@@ -11,6 +11,8 @@ struct LoadSize: Equatable {
     private static let copiesOfState: Int = 4
     /// The memory of a decoded item besides its values.
     private static let bytesPerItem: Int = 384
+    /// Bounds the cost of measuring a long queue, of which only the first messages are loaded.
+    private static let measuredMessagesMax: Int = 1_024
 
     private(set) var bytes: Int
 
@@ -22,8 +24,11 @@ struct LoadSize: Equatable {
         add(try storage.totals(from: TurnOperation.itemID(lineage.firstSequence), in: .history))
     }
 
-    /// Measures the data that `Activation.load` reads whole. Queues, streams and keys are read in pages.
-    init(of actor: StoredActor, _ kind: any ActorKindDefinition, in storage: StoredItems) throws {
+    /// Measures the data that `Activation.load` keeps in memory.
+    /// - Parameter queueWindowBytes: The size to which a paged mailbox is loaded.
+    init(
+        of actor: StoredActor, _ kind: any ActorKindDefinition, in storage: StoredItems, queueWindowBytes: Int
+    ) throws {
         let run: RunRecord? = try actor.runRecord()
         // An ended run still replays to retry its deferred rollbacks.
         if run?.status.hasEnded != true || run?.rollbackRetryTime != nil {
@@ -33,6 +38,13 @@ struct LoadSize: Equatable {
         }
         bytes += Self.copiesOfState * ((actor.state?.count ?? 0) + (actor.input?.count ?? 0))
         add(try storage.totals(in: .schedule))
+        if !kind.queues.isEmpty {
+            var messages: ItemTotals = try storage.totals(limit: Self.measuredMessagesMax, in: .message)
+            if messages.byteCount > queueWindowBytes, try storage.hasItems(in: .queueIndex) {
+                messages.byteCount = queueWindowBytes
+            }
+            add(messages)
+        }
         if kind.connectionRules != nil { add(try storage.totals(in: .connection)) }
         if !kind.retainedEventCounts.isEmpty {
             var events: ItemTotals = try storage.totals(in: .event)

@@ -51,8 +51,7 @@ final class DeduplicationPart: ActorPart {
             for item in page.items {
                 try core.restore(id: item.id, value: item.body)
                 guard item.body.count > Self.smallReplyBytesMax else { continue }
-                let identity: RequestIdentityID = try RequestIdentityID.decode(item.id)
-                if !identity.isKey { _ = core.unload(identity, storedAs: item.body) }
+                _ = core.unload(try RequestIdentityID.decode(item.id), storedAs: item.body)
             }
             core.firstUnloadedID = page.nextID
         }

@@ -166,7 +166,8 @@ final class ActorDirectory {
         let waitingLoads: WaitingLoads = partition.loader.waitingLoads
         if waitingLoads.contains(stored.id) { throw ActorError.awaitsMemory }
         let storage = StoredItems(store: shard.store, actor: stored.id, partition: partition.id)
-        let size = try LoadSize(of: stored, kind, in: storage)
+        let size = try LoadSize(
+            of: stored, kind, in: storage, queueWindowBytes: shard.settings.queueWindowBytesMax)
         guard budget.canEverAdmit(size) else {
             return try load(stored, kind, parkedAs: parking, excess: size)
         }

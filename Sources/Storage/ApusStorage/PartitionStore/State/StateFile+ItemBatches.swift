@@ -2,8 +2,10 @@ import ApusBase
 
 /// Reads of an item space that hold a bounded amount of memory, however large the space is.
 extension StateFile {
-    private static let selectTotalsSQL: String =
-        "SELECT count(*), sum(length(body)) FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3"
+    private static let selectTotalsSQL: String = """
+        SELECT count(*), sum(bytes) FROM (
+            SELECT length(body) AS bytes FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 LIMIT ?4)
+        """
 
     fileprivate func itemBatch(
         from first: [UInt8], limit: Int, of actor: ActorID, space: ItemSpace
@@ -25,10 +27,11 @@ extension StateFile {
     }
 
     fileprivate func itemTotals(
-        from first: [UInt8], of actor: ActorID, space: ItemSpace
+        from first: [UInt8], limit: Int, of actor: ActorID, space: ItemSpace
     ) throws(SQLiteError) -> ItemTotals {
         let row: Statement = try select(Self.selectTotalsSQL, from: first, of: actor, space: space)
         defer { row.reset() }
+        try row.bind(Int64(limit), at: 4)
         guard try row.step() else { return ItemTotals() }
         return ItemTotals(count: Int(row.integer(at: 0)), byteCount: Int(row.integer(at: 1)))
     }
@@ -56,13 +59,13 @@ extension PartitionStore {
         } ?? ItemBatch([], isFull: false)
     }
 
-    /// Measures an actor's items in one space from the identifier `first`, without reading their contents.
+    /// Measures up to `limit` of an actor's items in one space, without reading their contents.
     package func itemTotals(
-        from first: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> ItemTotals {
         try read(partition) { (file) throws(StoreError) in
             try file.mappingErrors { () throws(SQLiteError) in
-                try file.itemTotals(from: first, of: actor, space: space)
+                try file.itemTotals(from: first, limit: limit, of: actor, space: space)
             }
         } ?? ItemTotals()
     }
