@@ -35,8 +35,8 @@ package struct GeneratedValueTable: Sendable {
         return oldestWitness(under: node.index, in: history.items)
     }
 
-    private static func oldestWitness(under index: Int32, in items: [WorkflowCore.Item]) -> UInt64? {
-        let item: WorkflowCore.Item = items[Int(index)]
+    private static func oldestWitness(under index: Int32, in items: [HistoryItem]) -> UInt64? {
+        let item: HistoryItem = items[Int(index)]
         let inner: [UInt64] = item.children.values.compactMap { oldestWitness(under: $0, in: items) }
         // Items, notes and the mark of a skip are recorded without the values of their scopes.
         guard let entry = item.entry, ![.items, .processed].contains(entry.operation.kind), !entry.isSkipMark
@@ -50,13 +50,13 @@ package struct GeneratedValueTable: Sendable {
     }
 
     /// Whether the operation or an enclosing one follows a value that no entry stores yet.
-    func hasUnstoredValues(at node: WorkflowCore.Node, in items: [WorkflowCore.Item]) -> Bool {
+    func hasUnstoredValues(at node: WorkflowCore.Node, in items: [HistoryItem]) -> Bool {
         !unstoredNodes.isEmpty
             && Self.lineage(of: node.index, in: items).contains(where: unstoredNodes.contains)
     }
 
     /// Returns the marks for a node's entry, which the caller must store.
-    mutating func takeMarks(of index: Int32, in items: [WorkflowCore.Item]) -> [GeneratedValues.Mark] {
+    mutating func takeMarks(of index: Int32, in items: [HistoryItem]) -> [GeneratedValues.Mark] {
         var marks: [GeneratedValues.Mark] = []
         if let last = values[Place(index: index, point: .end)] {
             marks.append(GeneratedValues.Mark(depth: items[Int(index)].depth + 1, last))
@@ -69,7 +69,7 @@ package struct GeneratedValueTable: Sendable {
         return marks
     }
 
-    mutating func restore(_ marks: [GeneratedValues.Mark], of index: Int32, in items: [WorkflowCore.Item]) {
+    mutating func restore(_ marks: [GeneratedValues.Mark], of index: Int32, in items: [HistoryItem]) {
         for mark in marks {
             let member: Int32? = Self.lineage(of: index, in: items).first {
                 items[Int($0)].depth == mark.depth
@@ -85,7 +85,7 @@ package struct GeneratedValueTable: Sendable {
     }
 
     /// Returns a node and its ancestors, the innermost first.
-    private static func lineage(of index: Int32, in items: [WorkflowCore.Item]) -> some Sequence<Int32> {
+    private static func lineage(of index: Int32, in items: [HistoryItem]) -> some Sequence<Int32> {
         sequence(first: index) { items[Int($0)].parent > 0 ? items[Int($0)].parent : nil }
     }
 }

@@ -138,7 +138,7 @@ extension WorkflowCore {
     /// Returns the iteration that a replay enters after a finished one, or nil if the loop has ended and no
     /// iteration remains. The history has a gap after an iteration that is kept for an owed rollback.
     package func iterationToReplay(after number: UInt64, of loop: Node) -> UInt64? {
-        let item: Item = items[Int(loop.index)]
+        let item: HistoryItem = items[Int(loop.index)]
         guard item.children[.iteration(number + 1)] == nil,
             case .loop(let current, _, let result)? = item.entry?.operation, number < current
         else { return number + 1 }

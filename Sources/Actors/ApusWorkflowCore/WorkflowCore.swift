@@ -17,28 +17,8 @@ package struct WorkflowCore: Sendable {
         package static let root = Node(index: 0, generation: 0)
     }
 
-    struct Item: Sendable {
-        var component: PathComponent
-        var parent: Int32
-        var children: [PathComponent: Int32] = [:]
-        var entry: HistoryEntry?
-        /// Whether the current execution has reached this node.
-        var isVisited: Bool
-        /// Whether the current execution has entered this node as a loop without `rollback:`.
-        var lacksRollbackRule: Bool = false
-        var form: ScopeForm = .plain
-        /// The entry's share of `WorkflowCore.valueBytes`.
-        var valueBytes: UInt32 = 0
-        /// The number of unvisited children that have or contain an entry.
-        var unvisitedChildCount = 0
-        var depth: Int
-        /// The index of the enclosing branch, or 0 for top-level code.
-        var branch: Int32 = 0
-        var generation: UInt32 = 0
-    }
-
-    var items: [Item] = [
-        Item(component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0)
+    var items: [HistoryItem] = [
+        HistoryItem(component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0)
     ]
     var freeIndices: [Int32] = []
     /// The progress of the top-level code.
@@ -401,7 +381,7 @@ package struct WorkflowCore: Sendable {
             items.reserveCapacity(6)
             items[0].children.reserveCapacity(6)
         }
-        var item = Item(
+        var item = HistoryItem(
             component: component, parent: parent, entry: nil, isVisited: visited,
             depth: items[Int(parent)].depth + 1, branch: items[Int(parent)].branch)
         let index: Int32
@@ -434,7 +414,7 @@ package struct WorkflowCore: Sendable {
         if !generatedValues.isEmpty { generatedValues.remove(index) }
         if !reservedNames.isEmpty { reservedNames[index] = nil }
         if !unreachedVersions.isEmpty { unreachedVersions[index] = nil }
-        items[Int(index)] = Item(
+        items[Int(index)] = HistoryItem(
             component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0,
             generation: items[Int(index)].generation &+ 1)
         freeIndices.append(index)

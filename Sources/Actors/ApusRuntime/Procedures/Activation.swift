@@ -144,7 +144,9 @@ struct Activation: ActorProcedure {
         }
         parts.awaitsRestore = false
         if !run.status.hasEnded { try run.loadHistory() }
-        if let check = actor.replayCheck, let finding = run.history.sizeFinding(for: actor.options) {
+        if let check = actor.replayCheck,
+            let finding = HistoryLimits(options: actor.options).finding(for: run.history)
+        {
             check.report(finding)
         }
         try parts.restore(actor)

@@ -9,10 +9,10 @@ struct UnreachedWork {
     /// Returns whether the code has yet to reach a recorded operation in a scope or in its nested scopes.
     func hasUnvisitedOperations(in scope: Node) -> Bool {
         guard history.isReplaying else { return false }
-        let item: WorkflowCore.Item = history.items[Int(scope.index)]
+        let item: HistoryItem = history.items[Int(scope.index)]
         if item.unvisitedChildCount > 0 { return true }
         return item.children.values.contains { index in
-            let child: WorkflowCore.Item = history.items[Int(index)]
+            let child: HistoryItem = history.items[Int(index)]
             // The branches of a join or race replay independently.
             guard !child.children.isEmpty, child.branch == item.branch else { return false }
             return hasUnvisitedOperations(in: history.node(index))
@@ -21,7 +21,7 @@ struct UnreachedWork {
 
     /// Returns whether an operation has no entry, and none of its scopes has ended.
     func isUnrecorded(_ path: HistoryPath) -> Bool {
-        var item: WorkflowCore.Item? = history.items[Int(Node.root.index)]
+        var item: HistoryItem? = history.items[Int(Node.root.index)]
         for component in path.components {
             if item?.entry?.operation.isOpen == false { return false }
             // All iterations but the current one have ended.

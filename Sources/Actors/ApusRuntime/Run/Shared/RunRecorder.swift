@@ -121,8 +121,7 @@ struct RunRecorder {
         let mayBeSkipped: Bool = shared.core.history.mayHaveSkipMarks
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         // Trim a full history only after the replay, which needs all of its entries.
-        let isFull: Bool = shared.core.history.isFull(for: host.options)
-        if isFull, shared.core.history.unvisitedEntryCount == 0 {
+        if isHistoryFull, shared.core.history.unvisitedEntryCount == 0 {
             try trimFullHistory(in: scope)
         }
         let place: (node: Node, recorded: HistoryOperation?)?
@@ -171,17 +170,24 @@ struct RunRecorder {
             """)
     }
 
+    private var isHistoryFull: Bool {
+        HistoryLimits(options: host.options).isReached(
+            entryCount: shared.core.history.entryCount, valueBytes: shared.core.history.valueBytes)
+    }
+
     /// Removes finished iterations from a full history, and stalls the run if that is not enough.
     private func trimFullHistory(in scope: Node) throws(RunClosed) {
         guard !shared.core.history.isReplayOnly(scope) else { return }
         let options: ActorOptions = host.options
         let removed = shared.core.trimHistory(capacity: options.historyMax, bytesMax: options.historyBytesMax)
         host.addToCommit(removed.map(TurnOperation.deleteEntry))
-        guard shared.core.history.isFull(for: options) else {
+        guard isHistoryFull else {
             try requireOpen(scope)
             return
         }
-        throw stall(shared.core.history.stallReason(fullFor: options, declared: host.kind.options))
+        throw stall(
+            HistoryLimits(options: options).stallReason(for: shared.core.history, declared: host.kind.options)
+        )
     }
 
     /// Returns the error that ends an execution after a divergence. Also stalls the run, except for the first
