@@ -26,6 +26,13 @@ struct Tokens: Feature {
         }
     }
 
+    /// A token that was revoked since the backup returns only if no later backup lacks it (D313).
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        let unrevoked: Set<String> = Set(validTokens.map(\.id))
+        validTokens = backup.validTokens.filter { unrevoked.contains($0.id) }
+        revokedJWT = backup.revokedJWT
+    }
+
     func check(_ actor: TestActor) async throws {
         let deadline = ContinuousClock.now + Deployment.timeout
         // Poll, because the revocation reaches other nodes asynchronously, with the partition map.
