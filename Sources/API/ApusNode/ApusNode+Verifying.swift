@@ -38,7 +38,7 @@ extension ApusNode {
             count += 1
             let reason = try await checker.problems(of: run).joined(separator: "; ")
             guard !reason.isEmpty else { return }
-            incompatible.append(IncompatibleRun(actor: try run.address.description, reason: reason))
+            incompatible.append(IncompatibleRun(actor: run.address.description, reason: reason))
         }
         return (count, incompatible)
     }
@@ -47,7 +47,6 @@ extension ApusNode {
     static func verify(_ registry: some Registry, _ file: String) async throws -> Bool {
         let (count, incompatible) = try await checkSavedRuns(registry, file)
         for mismatch in incompatible { print(mismatch) }
-        // `apus runs verify` looks for this line in the output.
         let summary = incompatible.isEmpty ? "all compatible" : "\(incompatible.count) incompatible"
         print("\(count) checked:", summary)
         return incompatible.isEmpty

@@ -64,7 +64,7 @@ struct PendingToolCheckTests {
         }
         func mismatch(_ registry: some Registry) async throws -> String {
             try await ReplayChecker.mismatch(
-                of: SavedRun(line: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
+                of: ActorCopy(savedRun: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
         }
         #expect(try await mismatch(Office<Order>()) == "")
         #expect(try await mismatch(Office<RenamedOrder>()).contains("Invalid arguments"))
@@ -105,7 +105,7 @@ struct PendingToolCheckTests {
         }
         func mismatch(_ registry: some Registry) async throws -> String {
             try await ReplayChecker.mismatch(
-                of: SavedRun(line: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
+                of: ActorCopy(savedRun: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
         }
         #expect(try await mismatch(Bank<Order>()) == "")
         let renamedTool = try await mismatch(Bank<Order>(cashier: Cashier(toolName: "transfer")))

@@ -79,7 +79,7 @@ struct UnchangedProgramTests {
         try Data(lines).write(to: URL(filePath: directory + "/runs"))
     }
 
-    /// Follows the steps of `apus runs verify`, and returns the problems.
+    /// Follows the steps of `apus verify` with the saved runs, and returns the problems.
     private func problems(
         of registry: some Registry, isRollback: Bool = false, node: NodeConnection
     ) async throws -> [String] {

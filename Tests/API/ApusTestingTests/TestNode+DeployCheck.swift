@@ -22,7 +22,7 @@ extension TestNode {
             guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
                 throw ActorError.internalError
             }
-            let run = try SavedRun(line: line.text)
+            let run = try ActorCopy(savedRun: line.text)
             let checker =
                 try shared ?? ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID)
             shared = checker

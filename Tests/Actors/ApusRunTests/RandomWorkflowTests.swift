@@ -38,7 +38,7 @@ struct RandomWorkflowTests {
             try run.check { waiting.append($0) }
             guard !waiting.isEmpty else { continue }
             let saved = waiting[Int(seed) % waiting.count]
-            let mismatch = try await ReplayChecker.mismatch(of: SavedRun(line: saved), for: run.kinds())
+            let mismatch = try await ReplayChecker.mismatch(of: ActorCopy(savedRun: saved), for: run.kinds())
             #expect(mismatch == nil, "\(seed): \(run)\n\(saved)")
         }
     }

@@ -37,7 +37,7 @@ struct StepInputTests {
                     "status"]
                 return ["completed", "retrying"].contains(status?.string)
             }
-            let saved = try await SavedRun(line: node.document(.read(ReadSavedRun())).text)
+            let saved = try await ActorCopy(savedRun: node.document(.read(ReadSavedRun())).text)
             let checker = try ReplayChecker(
                 RegistryReader.kinds(of: Lab(EffectLog(), new)), cluster: saved.clusterID)
             let findings: [String] = try await checker.findings(of: saved).map(\.reason)

@@ -180,7 +180,7 @@ struct VersionTests {
         }
         let log = EffectLog()
         let kinds = try RegistryReader.kinds(of: Lab(log, release.code))
-        let found = try await ReplayChecker.mismatch(of: SavedRun(line: saved), for: kinds)
+        let found = try await ReplayChecker.mismatch(of: ActorCopy(savedRun: saved), for: kinds)
         if let mismatch = release.mismatch {
             #expect(found?.contains(mismatch) ?? false, "\(found ?? "it fits")")
         } else {

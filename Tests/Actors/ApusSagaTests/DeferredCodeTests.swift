@@ -72,19 +72,19 @@ struct DeferredCodeTests {
                 }
             }
         }
-        let saved: SavedRun = try savedRun(of: script(.none), isResolved: isResolved)
+        let saved: ActorCopy = try savedRun(of: script(.none), isResolved: isResolved)
         let kinds = try RegistryReader.kinds(of: Sales(sale: Sale(parent: script(change))))
         let mismatch: String? = try await ReplayChecker.mismatch(of: saved, for: kinds)
         let breaksRollback: Bool = change == .insertedStep || change == .removedRollback
         #expect((mismatch != nil) == (breaksRollback && !isResolved), "\(mismatch ?? "")")
     }
 
-    private func savedRun(of script: @escaping Sale.Script, isResolved: Bool) throws -> SavedRun {
+    private func savedRun(of script: @escaping Sale.Script, isResolved: Bool) throws -> ActorCopy {
         let shop = try SagaShop(Self.outage, script)
         try shop.node.run(for: .seconds(5))
         if isResolved { try shop.send(.resolveRollback(nil)) }
         #expect(try shop.status() == "completed")
-        return try SavedRun(line: shop.document(.read(ReadSavedRun()), of: SagaShop.sale).text)
+        return try ActorCopy(savedRun: shop.document(.read(ReadSavedRun()), of: SagaShop.sale).text)
     }
 }
 

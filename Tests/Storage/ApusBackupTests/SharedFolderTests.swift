@@ -148,6 +148,19 @@ final class SharedFolderTests {
         #expect(Set(store.list("replaced").keys) == [kept[0], "notes.txt"])
     }
 
+    @Test("--keep deletes a saved copy together with the last backup from before it")
+    func keepDeletesSavedCopies() async throws {
+        let production = try await start("production")
+        try await production.write("real")
+        _ = try await backUp(production)
+        try await restoreActor(in: production)
+        _ = try await backUp(production, keeping: 2)
+        #expect(try await folder.store.list("replaced").count == 1)
+        _ = try await backUp(production, keeping: 2)
+        #expect(try await folder.store.list("replaced").isEmpty)
+        try await production.stop()
+    }
+
     @Test("The copy that an earlier release saved has a name, and precedes all new copies")
     func earlierCopiesRemainReadable() async throws {
         let store = MemoryBackupStore()

@@ -30,7 +30,7 @@ extension CommandRow {
 
     /// Whether the command prints one line of JSON for each of its results, and has none.
     var listsNothing: Bool {
-        if arguments.contains(Self.noActors) { return name != "runs verify" }
+        if arguments.contains(Self.noActors) { return true }
         return ["runs owed", "runs stuck"].contains(name)
     }
 
@@ -38,7 +38,7 @@ extension CommandRow {
     static let otherOnlineReports: [CommandRow] = [
         .init("actors restore", "counter a --from $SITE/backups"),
         .init("actors restore", "counter a --from $SITE/backups --undo --yes"),
-        .init("runs verify", "\(noActors) --with $PROGRAM"), .init("cluster token create"),
+        .init("cluster token create"),
     ]
 
     static let otherOfflineReports: [CommandRow] = [
@@ -74,7 +74,6 @@ extension CommandRow {
         .init("runs complete", "counter a --reason test", isRejected: true), .init("runs owed"),
         .init("runs resolve", "\(noActors) --all --reason test --yes"), .init("runs stuck"),
         .init("runs save", "--kind library earlier", writesFiles: true),
-        .init("runs verify", "--kind library --with $PROGRAM", writesFiles: true),
     ]
 
     private static let work: [CommandRow] = [
@@ -113,6 +112,7 @@ extension CommandRow {
         .init("tokens revoke", "old", after: "apus tokens create --may read --name old"),
         .init("backup create", "--to $SITE/backups", writesFiles: true), .init("backup release"),
         .init("verify", "--with $PROGRAM", writesFiles: true),
+        .init("verify", "--kind library --key a --with $PROGRAM", writesFiles: true),
     ]
 
     /// The commands that only use files. They run after the node has stopped.

@@ -10,8 +10,7 @@ struct SteeringPageTests {
         for _ in 0..<4 { page.deleteLastPathComponent() }
         let transcript = Transcript(
             try String(contentsOf: page.appending(path: "docs/operating/managing-runs.md"), encoding: .utf8))
-        for name in ["pause", "resume", "cancel", "recover", "rewind", "restart", "await", "verify", "stuck"]
-        {
+        for name in ["pause", "resume", "cancel", "recover", "rewind", "restart", "await", "stuck"] {
             #expect(transcript.commands.contains { $0.text.contains("apus runs \(name)") }, "\(name)")
         }
         let terminal = try Terminal()

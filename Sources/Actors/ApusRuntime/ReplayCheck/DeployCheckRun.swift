@@ -28,6 +28,10 @@ struct DeployCheckRun {
     }
 
     private func isSelected(_ address: ActorAddress) -> Bool {
+        hasSelectedKind(address) && check.selectedActors?.contains(address.description) != false
+    }
+
+    private func hasSelectedKind(_ address: ActorAddress) -> Bool {
         !address.isLimit && (selectedKinds.isEmpty || selectedKinds.contains(address.kind.name))
     }
 
@@ -49,19 +53,18 @@ struct DeployCheckRun {
                 let page = try file.actors(limit: Self.pageSize, after: last)
                 last = page.last?.address
                 for actor in page where !actor.isTombstone && !actor.address.isLimit {
-                    if let families { try Self.saveIfInFamily(actor, of: file, in: cluster, to: families) }
+                    let copy = ActorCopy(actor, cluster: cluster, read: file.reader(of: actor.id))
+                    if let families { try Self.saveIfInFamily(copy, to: families) }
                     guard isSelected(actor.address) else { continue }
-                    var found = try await checker.findings(of: actor, items: file.reader(of: actor.id))
+                    var found = try await checker.findings(of: copy)
                     if let kind = kinds.first(where: { $0.name == actor.address.kind.name }) {
                         found += InterruptedActions(of: actor.id, in: file).findings(in: kind)
                     }
                     check.actorCount += 1
-                    try add(found, of: actor.address) {
-                        try DeploySample(actor, cluster: cluster) { try file.items(of: actor.id, space: $0) }
-                    }
+                    try add(found, of: actor.address) { try DeploySample(copy) }
                 }
             } while last != nil
-            for message in try Self.messagesInTransit(in: file) where isSelected(message.target) {
+            for message in try Self.messagesInTransit(in: file) where hasSelectedKind(message.target) {
                 try add(Self.findings(of: message, kinds), of: message.target) { DeploySample(message) }
             }
         }
@@ -76,19 +79,11 @@ struct DeployCheckRun {
     }
 
     /// Saves a run for `checkReversibleChildren`, because its parent or its child can be in another batch.
-    private static func saveIfInFamily(
-        _ actor: StoredActor, of file: StateStoreCopy, in cluster: ClusterID, to families: FileHandle
-    ) throws {
-        var history: [StoredItem] = []
+    private static func saveIfInFamily(_ copy: ActorCopy, to families: FileHandle) throws {
         // The check of the actor reports unreadable data.
-        guard let record = try? actor.runRecord() else { return }
-        let member: ReversibleChildren.Member? = try? ReversibleChildren.Member(record) {
-            history = try file.items(of: actor.id, space: .history)
-            return history
-        }
-        guard member != nil else { return }
-        var run = SavedRun(actor, cluster)
-        run.history = history.map { Data($0.body) }
+        guard copy.row.run != nil, (try? copy.familyMember) != nil else { return }
+        var run = SavedRun(copy.row, copy.clusterID)
+        run.history = try copy.items(in: .history).map { Data($0.body) }
         try families.write(contentsOf: try run.jsonLine() + [UInt8(ascii: "\n")])
     }
 
@@ -98,17 +93,17 @@ struct DeployCheckRun {
         let file = SavedRunFile(path: path)
         var children = ReversibleChildren()
         try await file.forEach(with: kinds) { run, _ in
-            if let member = try run.familyMember { children.add(member, at: try run.address) }
+            if let member = try run.familyMember { children.add(member, at: run.address) }
         }
         var unchecked: Set<String> = children.addresses
         guard !unchecked.isEmpty else { return }
         try await file.forEach(with: kinds) { run, checker in
-            let address: ActorAddress = try run.address
+            let address: ActorAddress = run.address
             // A repeated batch saves its runs again.
             guard unchecked.remove(address.description) != nil, isSelected(address),
                 try run.familyMember?.awaitsParent == true
             else { return }
-            let reopened: SavedRun = try run.rolledBackByParent()
+            let reopened: ActorCopy = try run.rolledBackByParent()
             let reported: Set<DeployFinding> = Set(try await checker.findings(of: run))
             let found: [DeployFinding] = try await checker.findings(of: reopened).filter {
                 !reported.contains($0)

@@ -28,23 +28,20 @@ struct DeploySample: Codable {
 
     init(_ message: ActorMessage) { content = .message(encoded: Data(message.encoded())) }
 
-    init(_ actor: StoredActor, cluster: ClusterID, items read: (ItemSpace) throws -> [StoredItem]) rethrows {
-        let items: [Item] = try ItemSpace.allCases.filter { !Self.omittedSpaces.contains($0) }.flatMap {
-            space in
-            try read(space).map { Item(space: space.rawValue, id: Data($0.id), body: Data($0.body)) }
+    init(_ copy: ActorCopy) throws {
+        var items: [Item] = []
+        for space in ItemSpace.allCases where !Self.omittedSpaces.contains(space) {
+            items += try copy.items(in: space).map {
+                Item(space: space.rawValue, id: Data($0.id), body: Data($0.body))
+            }
         }
-        content = .actor(header: SavedRun(actor, cluster), wakeAt: actor.wakeAt, items: items)
-    }
-
-    init(_ run: SavedRun) throws {
-        let items: [ItemSpace: [StoredItem]] = try run.items
-        self.init(try run.actor, cluster: try run.clusterID) { items[$0] ?? [] }
+        content = .actor(header: SavedRun(copy.row, copy.clusterID), wakeAt: copy.row.wakeAt, items: items)
     }
 
     /// Whether the actor is parked or quarantined, so that a node must not run its code.
     var isHalted: Bool {
         guard case .actor(let header, _, _) = content else { return false }
-        return (try? header.actor.runRecord())?.parking != nil
+        return (try? header.row.runRecord())?.parking != nil
     }
 
     /// Returns the identities of the findings that `kinds` have in this data.
@@ -55,15 +52,15 @@ struct DeploySample: Codable {
             let found = try await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }
             return found?.compactMap { $0.digest(in: message.target) } ?? []
         case .actor(let header, let wakeAt, let items):
-            var actor: StoredActor = try header.actor
+            var actor: StoredActor = try header.row
             actor.wakeAt = wakeAt
             var spaces: [ItemSpace: [StoredItem]] = [:]
             for item in items {
                 guard let space = ItemSpace(rawValue: item.space) else { continue }
                 spaces[space, default: []].append(StoredItem(id: Array(item.id), body: Array(item.body)))
             }
-            let checker = try ReplayChecker(kinds, cluster: header.clusterID)
-            let found = try await checker.findings(ofCopy: actor, items: spaces)
+            let copy = ActorCopy(actor, cluster: try header.clusterID, items: spaces)
+            let found = try await ReplayChecker(kinds, cluster: copy.clusterID).findings(of: copy)
             return found.compactMap { $0.digest(in: actor.address) }
         }
     }

@@ -43,41 +43,26 @@ package final class ReplayChecker {
         store.close()
     }
 
-    /// Returns a description of a saved run's incompatibilities with `kinds`, or nil if there are none.
+    /// Returns a description of an actor's incompatibilities with `kinds`, or nil if there are none.
     package static func mismatch(
-        of run: SavedRun, for kinds: [any ActorKindDefinition]
+        of copy: ActorCopy, for kinds: [any ActorKindDefinition]
     ) async throws -> String? {
-        let found = try await ReplayChecker(kinds, cluster: run.clusterID).problems(of: run)
+        let found = try await ReplayChecker(kinds, cluster: copy.clusterID).problems(of: copy)
         return found.isEmpty ? nil : found.joined(separator: "; ")
     }
 
-    package func problems(of run: SavedRun) async throws -> [String] {
-        try await findings(of: run).filter { ![.warning, .compatible()].contains($0.severity) }
+    package func problems(of copy: ActorCopy) async throws -> [String] {
+        try await findings(of: copy).filter { ![.warning, .compatible()].contains($0.severity) }
             .distinctReasons
     }
 
-    package func findings(of run: SavedRun) async throws -> [DeployFinding] {
-        try await findings(ofCopy: run.actor, items: run.items)
+    package func findings(of copy: ActorCopy) async throws -> [DeployFinding] {
+        let found: [DeployFinding] = try await replay(copy.row, items: copy.read)
+        return copy.isComplete ? found : found.filter { $0.severity != .undecided("onWake") }
     }
 
-    /// Checks a copy of an actor that lacks the database and the blobs, which `onWake` may read.
-    func findings(ofCopy actor: StoredActor, items: [ItemSpace: [StoredItem]]) async throws -> [DeployFinding]
-    {
-        let found = try await findings(of: actor) { space, first, end in
-            let all = items[space] ?? []
-            // Only the messages are read in many pages, and they are sorted.
-            let start = space == .message ? all.prefixCount { $0.id.lexicographicallyPrecedes(first) } : 0
-            let later = all[start...].lazy.filter { !$0.id.lexicographicallyPrecedes(first) }
-            switch end {
-            case .through(let last): return Array(later.filter { !last.lexicographicallyPrecedes($0.id) })
-            case .count(let count): return Array(later.prefix(count))
-            }
-        }
-        return found.filter { $0.severity != .undecided("onWake") }
-    }
-
-    func findings(
-        of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
+    private func replay(
+        _ stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
     ) async throws -> [DeployFinding] {
         if stored.address.kind.isUndeliveredHolder { return [] }
         let name = stored.address.kind.name

@@ -1,7 +1,6 @@
 import ApusBase
 import ApusStorage
 import ApusWorkflowCore
-import Foundation
 
 /// Finds the ended child runs that a parent can still roll back. That rollback replays the child (W166).
 struct ReversibleChildren {
@@ -52,21 +51,21 @@ struct ReversibleChildren {
     }
 }
 
-extension SavedRun {
+extension ActorCopy {
     /// Returns the run as it is stored when its parent has begun to roll it back.
-    func rolledBackByParent() throws -> SavedRun {
+    func rolledBackByParent() throws -> ActorCopy {
         let ended: RunRecord = try record
         var reopened: RunRecord = ended.transitioned(
             to: .rollingBack, since: ended.statusChangedAt, failure: .cancellation("cancelled by its parent"))
         reopened.pendingCommand = nil
-        var copy: SavedRun = self
-        copy.run = Data(reopened.encoded())
+        var copy: ActorCopy = self
+        copy.row.run = reopened.encoded()
         // An ended run reads no more messages.
-        copy.messages = nil
+        copy.removeItems(in: .message)
         return copy
     }
 
     var familyMember: ReversibleChildren.Member? {
-        get throws { try ReversibleChildren.Member(record) { try items[.history] ?? [] } }
+        get throws { try ReversibleChildren.Member(record) { try items(in: .history) } }
     }
 }

@@ -5,13 +5,12 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 
-/// An exported run with its history, which a program can replay offline to check compatibility.
-package struct SavedRun: Codable, Sendable {
+/// The JSON form of an `ActorCopy` with its history, its messages and its schedules.
+struct SavedRun: Codable, Sendable {
     var kind: String
     var key: [String]
     var id: UInt64
     var createdAt: UInt64
-    /// The cluster ID. It is part of the run's name, which seeds the run's deterministic random values.
     var cluster: [UInt64]
     var state: Data?
     var input: Data?
@@ -53,7 +52,7 @@ package struct SavedRun: Codable, Sendable {
         return HistorySnapshot(members: members)
     }
 
-    package var clusterID: ClusterID {
+    var clusterID: ClusterID {
         get throws {
             guard cluster.count == 2 else {
                 throw StoreError.damaged(what: "a saved run", detail: "the cluster ID is missing")
@@ -62,42 +61,23 @@ package struct SavedRun: Codable, Sendable {
         }
     }
 
-    /// Decodes and validates a run from one line of a JSON Lines export.
-    package init(line: String) throws {
-        self = try JSONDecoder().decode(Self.self, from: Data(line.utf8))
-        _ = (try actor, try items)
-    }
-
     func jsonLine() throws -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return [UInt8](try encoder.encode(self))
     }
 
-    package var address: ActorAddress {
-        get throws { ActorAddress(kind: try ActorKind(kind), key: try ActorKey(key)) }
-    }
-
-    /// Whether the run has ended, and so will not be replayed again.
-    package var hasEnded: Bool { get throws { try record.status.hasEnded } }
-
-    var record: RunRecord {
+    var row: StoredActor {
         get throws {
-            guard let run else { return RunRecord(status: .pending, since: createdAt, startedAt: createdAt) }
-            return try RunRecord.decode(Array(run))
-        }
-    }
-
-    var actor: StoredActor {
-        get throws {
-            StoredActor(
-                id: ActorID(rawValue: id), address: try address, createdAt: createdAt,
-                state: state.map { Array($0) }, run: try record.encoded(), input: input.map { Array($0) },
+            let address = ActorAddress(kind: try ActorKind(kind), key: try ActorKey(key))
+            return StoredActor(
+                id: ActorID(rawValue: id), address: address, createdAt: createdAt,
+                state: state.map { Array($0) }, run: run.map { Array($0) }, input: input.map { Array($0) },
                 wakeAt: nil)
         }
     }
 
-    var items: [ItemSpace: [StoredItem]] {
+    fileprivate var items: [ItemSpace: [StoredItem]] {
         get throws {
             let entries: [StoredItem] = try history.map { entry in
                 let body = Array(entry)
@@ -112,5 +92,14 @@ package struct SavedRun: Codable, Sendable {
             let scheduled = (schedules ?? []).map { StoredItem(id: [0], body: Array($0)) }
             return [.history: entries, .message: queued, .schedule: scheduled]
         }
+    }
+}
+
+extension ActorCopy {
+    /// Decodes and validates one line of the file that `apus runs save` writes.
+    package init(savedRun line: String) throws {
+        let saved = try JSONDecoder().decode(SavedRun.self, from: Data(line.utf8))
+        self.init(try saved.row, cluster: try saved.clusterID, items: try saved.items)
+        _ = try record
     }
 }

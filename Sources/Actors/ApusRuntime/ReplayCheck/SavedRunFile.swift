@@ -12,7 +12,7 @@ package struct SavedRunFile {
 
     /// Calls `body` with each run, and with a checker for the run's cluster.
     package func forEach(
-        with kinds: [any ActorKindDefinition], _ body: (SavedRun, ReplayChecker) async throws -> Void
+        with kinds: [any ActorKindDefinition], _ body: (ActorCopy, ReplayChecker) async throws -> Void
     ) async throws {
         let content: Data
         do {
@@ -24,11 +24,11 @@ package struct SavedRunFile {
         let lines: [Data] = content.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         var latest: (cluster: ClusterID, checker: ReplayChecker)?
         for (number, line) in zip(1..., lines) where line.contains(where: { $0 > UInt8(ascii: " ") }) {
-            guard let run = try? SavedRun(line: String(decoding: line, as: UTF8.self)) else {
+            guard let run = try? ActorCopy(savedRun: String(decoding: line, as: UTF8.self)) else {
                 let advice: String = "create the file with `apus runs save`"
                 throw UnreadableFile(description: "line \(number) of \(path) is not a saved run; \(advice)")
             }
-            let cluster: ClusterID = try run.clusterID
+            let cluster: ClusterID = run.clusterID
             let reusable: ReplayChecker? = latest?.cluster == cluster ? latest?.checker : nil
             let checker: ReplayChecker = try reusable ?? ReplayChecker(kinds, cluster: cluster)
             latest = (cluster, checker)

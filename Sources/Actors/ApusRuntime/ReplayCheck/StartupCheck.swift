@@ -40,7 +40,7 @@ package struct StartupCheck {
     private func check(
         _ actor: StoredActor, in partition: PartitionID, with checker: ReplayChecker
     ) async throws {
-        let findings = try await checker.findings(of: actor) {
+        let copy = ActorCopy(actor, cluster: store.identity.cluster) {
             [store] space, first, end throws(StoreError) in
             switch end {
             case .count(let count):
@@ -49,7 +49,7 @@ package struct StartupCheck {
                 try store.items(from: first, through: last, of: actor.id, in: partition, space: space)
             }
         }
-        let problems = findings.filter { $0.severity == .problem }.map(\.reason)
+        let problems = try await checker.findings(of: copy).filter { $0.severity == .problem }.map(\.reason)
         guard !problems.isEmpty else { return }
         logger.warning(
             """

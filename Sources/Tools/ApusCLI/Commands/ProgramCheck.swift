@@ -6,7 +6,7 @@ import ArgumentParser
 import Foundation
 import NIOHTTP1
 
-/// The options that `apus verify` and `apus runs verify` share.
+/// The options of `apus verify` that concern the programs.
 struct ProgramCheckOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp("The path of the new program, such as .build/release/Shop.", valueName: "program"),
@@ -36,7 +36,7 @@ final class ProgramCheck {
     private let options: ProgramCheckOptions
     private let node: NodeConnection
 
-    init(_ options: ProgramCheckOptions, kinds: [String] = [], node: NodeConnection) throws {
+    init(_ options: ProgramCheckOptions, kinds: [String], node: NodeConnection) throws {
         self.options = options
         self.node = node
         check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kinds)
@@ -51,13 +51,14 @@ final class ProgramCheck {
 
     /// Checks one batch. If the deployed program has some of the same findings, repeats the batch so that
     /// they do not fail it (W140). A batch without data checks the ended children of the earlier batches.
-    func perform(files: [String] = [], savedRuns: String? = nil) async throws {
+    /// - Parameter actors: The addresses to check, or nil for all.
+    func perform(files: [String] = [], actors: Set<String>? = nil) async throws {
         let folder: String = "\(scratch)/samples"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
         var batch: DeployCheck = check
         batch.files = files
-        batch.savedRuns = savedRuns
+        batch.selectedActors = actors
         batch.familyRuns = familyRuns
         batch.sampleFolder = folder
         check = try run(options.with, on: batch)
@@ -68,7 +69,7 @@ final class ProgramCheck {
             batch.deployedFindings = shared
             check = try run(options.with, on: batch)
         }
-        check.savedRuns = nil
+        check.selectedActors = nil
         check.familyRuns = nil
         check.sampleFolder = nil
         check.deployedFindings = nil
@@ -93,8 +94,8 @@ final class ProgramCheck {
     /// Returns the findings that all running nodes have. During a deploy, they run different programs.
     private func findingsOfNodes(in samples: [String]) async throws -> Set<String> {
         let status: StatusDocument = try await node.fetch(NodeAPI.status.request())
-        // Saved runs come from this node, but a backup can belong to any cluster.
-        guard check.savedRuns != nil || status.cluster == check.cluster else {
+        // A backup can belong to any cluster.
+        guard status.cluster == check.cluster else {
             throw OperatorFailure.ended("\(node.location) belongs to another cluster")
         }
         var shared: Set<String>?

@@ -10,7 +10,7 @@ struct RunsCommand: AsyncParsableCommand {
             ActorsCommand.List.self,
             Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
             Rewind.self, Restart.self, Fail.self, Complete.self, Owed.self, Resolve.self, Stuck.self,
-            Save.self, Verify.self,
+            Save.self,
         ])
 
     struct Show: NodeCommand {

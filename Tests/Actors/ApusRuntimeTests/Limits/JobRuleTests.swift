@@ -123,7 +123,7 @@ struct JobRuleTests {
             _ = try await node.take(as: "w")
             return try await node.document(.read(ReadSavedRun())).text
         }
-        let run = try SavedRun(line: saved)
+        let run = try ActorCopy(savedRun: saved)
         func reasons(_ script: @escaping LabActor.Script) async throws -> String {
             let checker = try ReplayChecker(
                 RegistryReader.kinds(of: Lab(EffectLog(), script)), cluster: run.clusterID)

@@ -110,7 +110,7 @@ struct MemoryLimitTests {
             try await node.create()
             try await node.expect("a", "waiting")
             let saved: Payload = try await node.document(.read(ReadSavedRun()))
-            let run = try SavedRun(line: String(decoding: saved.bytes, as: UTF8.self))
+            let run = try ActorCopy(savedRun: String(decoding: saved.bytes, as: UTF8.self))
             func mismatch(bytesMax: Int) async throws -> String? {
                 let lab = Lab(node.effects, options: ActorOptions(historyBytesMax: bytesMax), script)
                 return try await ReplayChecker.mismatch(of: run, for: RegistryReader.kinds(of: lab))

@@ -115,7 +115,7 @@ struct ReplacedInputTests {
             try await attempt(old, at: node)
             return try await node.document(.read(ReadSavedRun())).text
         }
-        let run = try SavedRun(line: saved)
+        let run = try ActorCopy(savedRun: saved)
         let checker = try ReplayChecker(
             RegistryReader.kinds(of: Lab(EffectLog(), new.script)), cluster: run.clusterID)
         let findings = try await checker.findings(of: run)

@@ -61,7 +61,7 @@ struct UndeliveredHolderTests {
 
             let reply: ActorReply = try await node.perform(Self.holder, "a", .read(ReadSavedRun()))
             guard case .document(let saved) = reply else { throw ActorError.internalError }
-            #expect(try await ReplayChecker.mismatch(of: SavedRun(line: saved.text), for: []) == nil)
+            #expect(try await ReplayChecker.mismatch(of: ActorCopy(savedRun: saved.text), for: []) == nil)
 
             try await node.create("desk", "e")
             #expect(try await node.manage(Self.holder, "a", .resendUndelivered) == "done")

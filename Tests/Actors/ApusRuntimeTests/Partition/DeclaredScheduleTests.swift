@@ -231,7 +231,7 @@ struct DeclaredScheduleTests {
                 default: .null
                 }
             let kinds = try RegistryReader.kinds(of: new)
-            return try await ReplayChecker.mismatch(of: SavedRun(line: json.text), for: kinds) ?? ""
+            return try await ReplayChecker.mismatch(of: ActorCopy(savedRun: json.text), for: kinds) ?? ""
         }
         let plain = Release<NoDeclarations>()
         let onWake = Release<NoDeclarations>(books: Books(setsOnWake: "close"))

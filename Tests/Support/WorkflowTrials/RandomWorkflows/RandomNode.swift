@@ -169,12 +169,12 @@ struct RandomNode {
         }
     }
 
-    /// Returns the run as a serialized `SavedRun`, or nil if the run has ended or cannot be read.
+    /// Returns the run as a saved run, or nil if the run has ended or cannot be read.
     mutating func storedRun() -> String? {
         sendRequest("scripted", "a", .read(ReadSavedRun()))
         runUntilIdle()
         guard case .success(.document(let run))? = replies.results.withLock({ $0[lastRequestNumber] }),
-            let hasEnded = try? SavedRun(line: run.text).hasEnded, !hasEnded
+            let hasEnded = try? ActorCopy(savedRun: run.text).hasEnded, !hasEnded
         else { return nil }
         return run.text
     }

@@ -82,7 +82,7 @@ struct CodeChanges: Feature {
         var predictions: [String: String] = [:]
         for (key, _) in couriers {
             let saved = try await world.get("/actors/courier/\(key)/history?form=stored")
-            let run = try SavedRun(line: saved.body.description)
+            let run = try ActorCopy(savedRun: saved.body.description)
             if try !run.hasEnded { predictions[key] = try await ReplayChecker.mismatch(of: run, for: kinds) }
         }
         try await world.deployment.deploy(style)

@@ -27,7 +27,7 @@ struct DataChanges {
             try await world.deployment.settle()
             let saved = try await world.get("/actors/\(path)/history?form=stored")
             let found = try await ReplayChecker.mismatch(
-                of: SavedRun(line: saved.body.description), for: kinds)
+                of: ActorCopy(savedRun: saved.body.description), for: kinds)
             try verify(
                 (found != nil)
                     == (status != nil || ["dossier/unread", "dossier/replaced"].contains(path) || isRollback),

@@ -76,8 +76,8 @@ struct FullyConfiguredKindTests {
     /// A command line, and the value that a member of the actor's description has afterward.
     private typealias Line = (command: String, effect: (member: String, value: String)?)
 
-    /// `runs verify` needs an executable, and `runs list` is another name for `actors list`.
-    private static let otherCommands: Set<String> = ["runs verify", "runs list"]
+    /// `runs list` is another name for `actors list`.
+    private static let otherCommands: Set<String> = ["runs list"]
 
     private static let script: [Line] = [
         ("actors create vault a", ("run.status", "waiting")),

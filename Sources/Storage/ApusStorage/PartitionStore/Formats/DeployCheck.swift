@@ -21,6 +21,8 @@ package struct DeployCheck: Codable, Sendable {
     package var cluster: String
     /// The kinds to check; empty for all kinds.
     package var kinds: [String]
+    /// The addresses of the actors to check, or nil for all. A program of release 0.11 checks all.
+    package var selectedActors: Set<String>?
     package var files: [String] = []
     package var actorCount: Int = 0
     package private(set) var incompatibleCount: Int = 0
@@ -34,7 +36,8 @@ package struct DeployCheck: Codable, Sendable {
     package var accepted: [String]?
     /// The number of actors in `incompatibleCount` whose findings are all undecided.
     package private(set) var undecidedCount: Int?
-    /// A file of saved runs to check instead of `files`.
+    /// A file of saved runs to check instead of `files`. The tool of release 0.11 sends it, and would take an
+    /// empty result for a pass.
     package var savedRuns: String?
     /// The folder in which the program stores samples of the data with failing findings.
     package var sampleFolder: String?

@@ -2,7 +2,6 @@ import ApusProtocol
 import ArgumentParser
 import Foundation
 
-/// The commands that check, before a deployment, whether a new program can replay the unfinished runs.
 extension RunsCommand {
     struct Save: NodeCommand {
         static let configuration = CommandConfiguration(
@@ -25,34 +24,6 @@ extension RunsCommand {
             Console.print(report, asJSON: common.json, or: [line])
         }
     }
-
-    struct Verify: NodeCommand {
-        static let configuration = CommandConfiguration(
-            abstract:
-                "Check the runs, states, messages and schedules of selected actors against a new program.",
-            discussion: """
-                The replay has no side effects: it runs no steps or turns and sends no messages. The \
-                command exits with status 1 if any actor is incompatible. `apus verify` is faster for many \
-                actors, and also checks their databases.
-                """)
-
-        @OptionGroup var common: CommonOptions
-        @OptionGroup var runs: OpenRuns
-        @OptionGroup var options: ProgramCheckOptions
-
-        func run(on node: NodeConnection) async throws {
-            let program = try ProgramCheck(options, node: node)
-            defer { withExtendedLifetime(program) {} }
-            let file: String = "\(program.scratch)/runs"
-            let count = try await runs.save(to: file, node, statuses: [])
-            guard count > 0 else {
-                Console.print(program.check, asJSON: common.json, or: ["no actors match"])
-                return
-            }
-            try await program.perform(savedRuns: file)
-            try program.report(json: common.json)
-        }
-    }
 }
 
 /// The arguments that select unfinished runs.
@@ -63,12 +34,11 @@ struct OpenRuns: ParsableArguments {
         ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
 
     /// Saves the selected runs to a file, one per line, and returns how many were saved.
-    func save(
-        to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses
-    ) async throws -> Int {
+    func save(to path: String, _ node: NodeConnection) async throws -> Int {
         let file = try OutputFile(path: path)
         var count = 0
-        try await node.forEachActor(selection.filter, defaultStatuses: statuses) { address, _ in
+        try await node.forEachActor(selection.filter, defaultStatuses: Self.unfinishedStatuses) {
+            address, _ in
             let run = try await node.fetchHistory(address, .savedRun, onceWithin: nil)
             try file.append(run + [UInt8(ascii: "\n")])
             count += 1
