@@ -72,6 +72,26 @@ package struct BackupLineage: Codable, Hashable, Sendable {
     }
 }
 
+// A node's response would encode `Data` as an array, which the tool's decoder rejects.
+extension BackupLineage {
+    private enum CodingKeys: String, CodingKey {
+        case adoption, ids
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let container = try decoder.container(keyedBy: CodingKeys.self)
+        adoption = try container.decodeIfPresent(Adoption.self, forKey: .adoption)
+        let text: String? = try container.decodeIfPresent(String.self, forKey: .ids)
+        ids = text.map { Data(base64Encoded: $0) ?? Data() }
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        var container = encoder.container(keyedBy: CodingKeys.self)
+        try container.encodeIfPresent(adoption, forKey: .adoption)
+        try container.encodeIfPresent(ids?.base64EncodedString(), forKey: .ids)
+    }
+}
+
 extension BackupManifest {
     /// Whether each partition's log in `later` can be a continuation of its log in this backup.
     func canPrecede(_ later: BackupManifest) -> Bool {
