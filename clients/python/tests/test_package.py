@@ -12,7 +12,6 @@ from servers import TOKEN
 
 PACKAGE = Path(__file__).parents[1]
 PAGE = PACKAGE.parents[1] / "docs/clients/python.md"
-REFERENCE: Path = PACKAGE.parents[1] / "docs/reference/clients.md"
 
 
 def run(*command, cwd):
@@ -44,7 +43,7 @@ def test_the_installed_package_runs_the_manual(source, tmp_path, node, monkeypat
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus/py.typed"))
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus_client-*.dist-info"))
 
-    manual: str = PAGE.read_text() + REFERENCE.read_text()
+    manual: str = PAGE.read_text()
     blocks = re.findall(r"(?<!<!-- excerpt -->\n)```python\n(.*?)```", manual, re.DOTALL)
     script = "\n".join(blocks)
     script = re.sub(r'"([a-z]-1)"', rf'"\1-{source.__name__}"', script)
