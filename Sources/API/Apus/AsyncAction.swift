@@ -108,6 +108,15 @@ extension ActorAsyncAction where Output == NoOutput {
 }
 
 /// The context through which an asynchronous action reads and changes its actor.
+///
+/// ```swift
+/// let translate = AsyncAction<String, String> { context, language in
+///     let text = try await context.state.text
+///     let result = try await context.definition.translator.translate(text, to: language)
+///     try await context.turn { $0.state.translations[language] = result }
+///     return result
+/// }
+/// ```
 public struct ActionContext<Definition: DurableActor>: Sendable {
     let instance: TypedInstance<Definition>
     let driver: any ActionDriver

@@ -290,6 +290,13 @@ public protocol Defaulted: Codable, Sendable { init() }
 
 /// The state of an actor: a `Codable` struct in which every property has a default value.
 ///
+/// ```swift
+/// struct State: DurableState {
+///     var items: [String] = []
+///     var coupon: String?
+/// }
+/// ```
+///
 /// Stored properties that the type does not declare are preserved, so their values are still available if you
 /// roll back a deploy.
 public protocol DurableState: Defaulted {
@@ -363,6 +370,12 @@ public struct NoDeclarations: Declarations { public init() {} }
 public struct NoInput: Codable, Sendable { public init() {} }
 
 /// The limits and timeouts of one kind of actor.
+///
+/// ```swift
+/// struct Session: DurableActor {
+///     let options = ActorOptions(creation: .explicit, idle: .minutes(5))
+/// }
+/// ```
 public struct ActorOptions: Sendable {
     /// Determines which requests create an actor that does not exist yet.
     public enum Creation: Sendable {

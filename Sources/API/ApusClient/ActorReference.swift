@@ -5,6 +5,13 @@ import ApusTransport
 
 /// A reference to one actor, whose actions and queries you call as methods.
 ///
+/// ```swift
+/// let order = client.order("o-1")
+/// try await order.addNote("Leave it at the door")
+/// try await order.send(true, to: \.approval)
+/// let result = try await order.awaitRun()
+/// ```
+///
 /// Each call throws `ActorError` if the actor or its node returns an error, and `ClientError` if there is no
 /// response.
 @dynamicMemberLookup

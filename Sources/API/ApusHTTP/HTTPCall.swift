@@ -3,6 +3,12 @@ import ApusBase
 import ApusProtocol
 
 /// An outgoing HTTP request and its options.
+///
+/// ```swift
+/// var call = HTTPCall("GET", "https://parcels.example/labels/7", timeout: .seconds(10))
+/// call.followsRedirects = true
+/// let label: Label = try await HTTP.sendExpectingSuccess(call).json()
+/// ```
 public struct HTTPCall: Sendable {
     /// The HTTP method.
     public var method: String

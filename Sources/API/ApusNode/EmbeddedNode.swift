@@ -151,6 +151,14 @@ extension ApusNode {
 }
 
 /// A node that runs inside this program, standalone or in a `ServiceGroup`.
+///
+/// ```swift
+/// let node = try await ApusNode.start(Shop(), .init(data: "./shop-data", port: 0))
+/// let client = try Client(Shop.self, node: node.address)
+/// try await client.cart("a").create()
+/// await client.close()
+/// try await node.stop()
+/// ```
 public final class EmbeddedNode: Service {
     /// The port that clients connect to.
     public var port: Int { node.port }

@@ -2,6 +2,12 @@ import Apus
 
 /// A function that a model can call.
 ///
+/// ```swift
+/// let addNote = Tool<Clerk>.turn("addNote", "Remember a fact") { (turn, note: String) in
+///     try turn.db.execute("INSERT INTO notes VALUES (\(note))")
+/// }
+/// ```
+///
 /// The schema of the arguments is derived from the closure's `Codable` input type. A `String` result reaches
 /// the model as it is, and any other result as JSON. If the closure throws, the model receives the error's
 /// description as an error result. For a failed HTTP request, it receives only the status, and the body of a
