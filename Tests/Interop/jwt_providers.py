@@ -62,5 +62,5 @@ def provider(name: str, options: str) -> dict[str, Any]:
     }
 
 
-manual = (Path(__file__).parents[2] / "docs/reference/access.md").read_text()
+manual = (Path(__file__).parents[2] / "docs/operating/jwt.md").read_text()
 print(json.dumps([provider(*row) for row in re.findall(r"^\| (\w+) \| `(--.*?)`", manual, re.MULTILINE)]))

@@ -443,7 +443,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, kind: mailer, reason: retrying, severity: ticket }
             exp_annotations: { summary: "kind mailer has had the problem retrying for 6 hours; run apus runs stuck" }
-  - name: the query that scales workers in docs/reference/deployment.md is zero only with complete metrics
+  - name: the query that scales workers in docs/operating/kubernetes.md is zero only with complete metrics
     interval: 1m
     input_series:
       # By minute: busy, idle, a failed scrape, an undiscovered node, and no targets.

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. The job that scrapes the nodes must be named apus.
-# docs/reference/alerts.md explains how to respond to each alert, and alerts.test.yml shows when it fires.
+# docs/operating/monitoring.md explains how to respond to each alert, and alerts.test.yml shows when it fires.
 groups:
   - name: apus
     rules:

@@ -27,7 +27,7 @@ struct CommandTableTests {
     private static let modes: [Mode] = TestTier.choose(quick: [.hibernated], system: Mode.allCases)
 
     static func rows(ofTable title: String) throws -> [Row] {
-        let page = URL(filePath: #filePath).appending(path: "../../../../docs/reference/commands.md")
+        let page = URL(filePath: #filePath).appending(path: "../../../../docs/operating/managing-runs.md")
         let lines = try String(contentsOf: page.standardized, encoding: .utf8).split(separator: "\n")
         let table: [[String]] = lines.drop { !$0.hasPrefix("| \(title) |") }.prefix { $0.hasPrefix("|") }.map
         {

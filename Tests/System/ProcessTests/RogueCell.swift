@@ -2,7 +2,7 @@ import Foundation
 import NIOHTTP1
 import RogueActors
 
-/// One actor with one bug, corresponding to a cell of the table in docs/reference/guarantees.md.
+/// One actor with one bug, corresponding to a cell of the table in docs/operating/faults.md.
 struct RogueCell: Sendable, CustomStringConvertible {
     var bug: Rogue.Bug
 

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 extension ProcessTests {
-    /// A bug in user code affects only its actor, as docs/reference/guarantees.md specifies.
+    /// A bug in user code affects only its actor, as docs/operating/faults.md specifies.
     @Suite("Containing bugs in user code", .serialized, .timeLimit(.minutes(5)))
     struct RogueTests {
         /// Whether the cluster test also covers every bug.

@@ -9,7 +9,7 @@ enum ActorExpiry {
 
 /// Unfinished work or a decision that prevents an actor's expiry.
 struct ExpiryBlocker {
-    /// The values of `expiryPreventedBy`, each of which has a row in `docs/reference/expiry.md`.
+    /// The values of `expiryPreventedBy`, each of which has a row in `docs/operating/retention.md`.
     enum Reason: String, CaseIterable {
         case kept, parked, run, messages, deadLetters, schedule, undelivered, upload, approval, connection
         case owedRollback, request, timer, policy

@@ -17,7 +17,7 @@ package struct RepeatOptions: Hashable, Sendable {
 /// The consequences of a command for a run's work and messages (W154).
 ///
 /// A plan depends only on stored data, and not on whether the run is awake, hibernated, paused or stalled.
-/// `docs/reference/commands.md` lists its rules.
+/// `docs/operating/managing-runs.md` lists its rules.
 package struct RunPlan: Sendable {
     package enum Command: Sendable {
         /// Ends the run. A failure of its code has the plan of a cancellation with a rollback.

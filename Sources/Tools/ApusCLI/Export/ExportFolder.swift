@@ -4,7 +4,7 @@ import ApusProtocol
 import ApusTransport
 import Foundation
 
-/// Writes the folder of `apus actors export`. `docs/reference/exports.md` describes its files.
+/// Writes the folder of `apus actors export`. `docs/operating/tenants.md` describes its files.
 struct ExportFolder: Sendable {
     /// The members of an actor's line. A node and a backup have the same values for them.
     static let fields: Set<String> = [

@@ -18,11 +18,12 @@ struct ExpiryTableTests {
         var end: (SteppedNode, String) throws -> Void = { _, _ in }
     }
 
-    /// Returns the first column of the table in the reference.
+    /// Returns the first column of the table of reasons in the manual.
     static func documentedReasons() throws -> [String] {
-        let page = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/expiry.md")
+        let page = URL(filePath: #filePath).appending(path: "../../../../../docs/operating/retention.md")
         let lines = try String(contentsOf: page.standardized, encoding: .utf8).split(separator: "\n")
-        return lines.filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
+        let table = lines.drop { !$0.hasPrefix("| Reason |") }.prefix { $0.hasPrefix("|") }
+        return table.dropFirst(2).map { String($0.split(separator: "`")[1]) }
     }
 
     private static func command(_ command: Steering.Command) -> (SteppedNode, String) throws -> Void {
