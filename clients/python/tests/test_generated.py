@@ -62,8 +62,7 @@ def test_python_types_pass_the_checkers_and_drive_the_actors(library, tmp_path):
 
 
 def test_the_manual_of_remote_steps_passes_mypy_and_runs(folder, services, tmp_path):
-    paths: list[str] = ["docs/workflows/remote-steps.md", "docs/reference/remote-steps.md"]
-    page = "".join((PACKAGE.parents[1] / path).read_text() for path in paths)
+    page = (PACKAGE.parents[1] / "docs/workflows/remote-steps.md").read_text()
     (tmp_path / "manual.py").write_text("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)))
     with Node("steered-shop", folder / "studio", services, RELEASE="studio") as node:
         node.wait_until_listening()

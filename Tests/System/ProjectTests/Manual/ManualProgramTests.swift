@@ -13,13 +13,13 @@ struct ManualProgramTests {
         #expect(guide.text.filter { !$0.isWhitespace }.contains(recipe.filter { !$0.isWhitespace }))
     }
 
-    @Test("The test with Stripe's rules runs the reference's client")
-    func testedClientMatchesReference() throws {
-        let reference = try SourceText(root: Repository.root, path: "docs/reference/workflows.md")
+    @Test("The test with Stripe's rules runs the manual's client")
+    func testedClientMatchesPage() throws {
+        let page = try SourceText(root: Repository.root, path: "docs/workflows/stripe.md")
         let tested = try SourceText(root: Repository.root, path: "Tests/API/ApusHTTPTests/Stripe.swift")
         let client: String = tested.lines.drop { !$0.hasPrefix("struct") }.joined()
         #expect(client.contains("sendsIdempotencyKey"))
-        #expect(reference.text.filter { !$0.isWhitespace }.contains(client.filter { !$0.isWhitespace }))
+        #expect(page.text.filter { !$0.isWhitespace }.contains(client.filter { !$0.isWhitespace }))
     }
 
     @Test(
