@@ -59,7 +59,8 @@ package struct BackupFolder: Sendable {
         }
     }
 
-    /// Returns the folders with actor data that `--keep` never deletes, each with the way to remove it.
+    /// Returns the folders with actor data that is outside the on-demand backups, each with the way to remove
+    /// it.
     package func dataOutsideBackups() async throws(OperatorFailure) -> [String] {
         var places: [String] = []
         let replaced: [String: StoredFile] = try await store.list(ReplacedImages.directory)

@@ -56,6 +56,16 @@ package struct S3Options: ParsableArguments {
 
     package init() {}
 
+    /// The given options, so that a suggested command opens the same folder.
+    package var arguments: [String] {
+        let options: KeyValuePairs<String, String?> = [
+            "--s3-endpoint": endpoint, "--s3-region": region, "--s3-credentials-file": credentialsFile,
+            "--s3-encryption": encryption, "--backup-key-file": keyFile,
+        ]
+        let words: [String] = options.flatMap { name, value in value.map { [name, $0] } ?? [] }
+        return isVirtualHosted ? words + ["--s3-virtual-hosted"] : words
+    }
+
     /// Rejects a location that is neither a folder nor an S3 URL.
     package func validate(location: String) throws {
         do {

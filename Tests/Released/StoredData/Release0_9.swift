@@ -6,7 +6,7 @@
 //   adopted-member            the single node's directory after `apus cluster init`; read it with `apus cluster recover`.
 //                             Its keys belong to no other cluster.
 //   base-backups/on-demand, base-backups/continuous   backups of the single node
-//   base-backups/held         a backup of the held copy, which restores as a held copy
+//   base-backups/held         a backup of the held copy; restore it with `--hold`
 //   base-backups/shared       a backup of the single node, and a later one of the member, whose timeline differs
 //   export                    an export of five kinds from the on-demand backup; client.py compares it with a later release's
 import Apus

@@ -193,7 +193,9 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         let image = try await backUp()
         try await performRequest(.destroy)
-        await #expect(throws: (any Error).self) { try await self.runCommand() }
+        let refusal = await #expect(throws: OperatorFailure.self) { try await self.runCommand() }
+        let advice: String = try #require(refusal).description
+        #expect(advice.contains("--node \(restore.node.location) --yes --repeat '*'"))
         var unaccepted = restore
         unaccepted.repeats = []
         await #expect(throws: OperatorFailure.self) {
@@ -327,7 +329,7 @@ final class ActorRestoreTests {
         // After an image is rejected, the actor keeps running and there is no restore to undo.
         try await addLedgerEntry()
         await #expect(throws: OperatorFailure.self) { try await self.restore.savedImage() }
-        try await performRequest(.steer(Steering(.park(reason: "wrong"))))
+        try await performRequest(.steer(Steering(.park(reason: "waiting for a restore"))))
         #expect(try await apply(image))
         try await undo()
         try await performRequest(.steer(Steering(.release)))

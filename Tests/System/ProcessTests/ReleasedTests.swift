@@ -47,7 +47,8 @@ extension ProcessTests {
             try await Self.concurrently(release.backups ?? []) { name in
                 try await release.withArchive { fixture in
                     let key = ["--backup-key-file", fixture.directory + "/backup.key"]
-                    let options = name.hasPrefix("encrypted") ? key : []
+                    var options: [String] = name.hasPrefix("encrypted") ? key : []
+                    if name == "held" { options.append("--hold") }
                     try await Self.restore("base-backups/\(name)", options, in: fixture)
                     try await fixture.startNode()
                     try await Self.check(release, in: fixture)
@@ -104,8 +105,8 @@ extension ProcessTests {
         ) async throws {
             let source = "\(fixture.directory)/\(backup)"
             let command: [String] = ["backup", "restore", source, "--data", fixture.dataDirectory]
-            let choice: [String] = options.contains("--share") ? [] : ["--resume"]
-            try await run("apus", command + choice + options)
+            let hasChoice: Bool = options.contains("--share") || options.contains("--hold")
+            try await run("apus", command + options + (hasChoice ? [] : ["--resume"]))
         }
 
         /// Starts the fixture's node, and makes it a cluster with the data that is staged in its directory.

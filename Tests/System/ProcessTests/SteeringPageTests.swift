@@ -43,6 +43,9 @@ struct SteeringPageTests {
         let verify = "apus verify --with $(which shop-node)"
         let report = try await terminal.execute("RELEASE=2 \(verify)")
         #expect(report.contains(#"and 2 more: at "check""#) && report.hasSuffix("5 checked: 5 incompatible"))
+        let selected = try await terminal.execute("RELEASE=2 \(verify) --kind order --key 2 --status waiting")
+        #expect(selected.contains("order/2") && selected.hasSuffix("1 checked: 1 incompatible"))
+        #expect(try await terminal.execute("\(verify) --status failed").hasSuffix("no actors match"))
         _ = try await terminal.execute("apus backup create --to backups")
         _ = try await terminal.execute("kill %2; wait %2")
         #expect(

@@ -255,7 +255,8 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
             "chat_busy", "an answer is in progress; wait for it, call the action `stop`, or cancel the run")
     }
 
-    /// The sub-agents of these answers need no stop: they have ended with the answer, or with the deleted chat.
+    /// The sub-agents of these answers need no stop: they have ended with the answer, or with the deleted
+    /// chat.
     package func failUnfinishedWork<Definition>(_ turn: inout Turn<Definition>) throws {
         guard try AgentSchema.chat.exists(in: turn.db) else { return turn.report(attention: []) }
         for row in try Transcript(db: turn.db).unfinishedExchanges() {

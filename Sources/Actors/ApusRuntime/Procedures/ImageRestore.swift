@@ -7,8 +7,8 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 
-/// Restores a parked actor from an image, writing one chunk per record. The parking reason marks the restore as
-/// incomplete until the last chunk, so user code never sees partial data, even after a crash.
+/// Restores a parked actor from an image, writing one chunk per record. The parking reason marks the restore
+/// as incomplete until the last chunk, so user code never sees partial data, even after a crash.
 ///
 /// An existing actor receives only the state and the database. A deleted one returns whole (D330).
 struct ImageRestore: ActorProcedure {
@@ -65,7 +65,8 @@ struct ImageRestore: ActorProcedure {
         }
     }
 
-    /// Throws unless a chunk applies to the actor. Only an actor that a restore has created can receive a run.
+    /// Throws unless a chunk applies to the actor. Only an actor that a restore has created can receive a
+    /// run.
     func admit(_ chunk: RestoredChunk) throws {
         let lacksRun: Bool = run.record.parking?.unfinishedScope == .whole
         switch chunk.scope {
@@ -136,7 +137,8 @@ struct ImageRestore: ActorProcedure {
         actor.whenCommitted { partition.actors.runEnded(record, at: address) }
     }
 
-    /// Completes a restore before the actor's release. Its new database is readable only after the last chunk.
+    /// Completes a restore before the actor's release. Its new database is readable only after the last
+    /// chunk.
     /// - Returns: False if `request` will be repeated, because the database must be recovered first.
     func prepareRelease(by request: ShardRequest) throws -> Bool {
         try rejectIfPartlyRestored()

@@ -3,8 +3,8 @@ import ApusBase
 import ApusStorage
 import ApusWorkflowCore
 
-/// One actor's row and its items, which is all that `ReplayChecker` accepts. The items stay in their store, or
-/// are decoded from a saved run or a sample.
+/// One actor's row and its items, which is all that `ReplayChecker` accepts. The items stay in their store,
+/// or are decoded from a saved run or a sample.
 package struct ActorCopy: Sendable {
     var row: StoredActor
     /// Part of the run's name, which seeds the run's deterministic random values.

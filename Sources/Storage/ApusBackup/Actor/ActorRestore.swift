@@ -11,7 +11,8 @@ import Foundation
 package struct ActorRestore: Sendable {
     /// The result of a restore.
     package struct Outcome: Sendable {
-        /// Whether the actor was already parked for another reason than a restore, and therefore remains parked.
+        /// Whether the actor was already parked for another reason than a restore, and therefore remains
+        /// parked.
         package var staysParked: Bool
         /// The copy of the replaced data. It is nil if an earlier, interrupted attempt has saved it.
         package var savedCopy: SavedCopy?
@@ -324,8 +325,8 @@ package struct ActorRestore: Sendable {
         return pieces
     }
 
-    /// Parks the actor and saves its current image. For an actor that does not exist, saves an empty image, so
-    /// that `--undo` does not apply to an earlier restore. After an interrupted restore, saves nothing.
+    /// Parks the actor and saves its current image. For an actor that does not exist, saves an empty image,
+    /// so that `--undo` does not apply to an earlier restore. After an interrupted restore, saves nothing.
     private func parkAndSave(
         in replaced: ReplacedImages, for scope: ActorImage.Scope, isUndo: Bool
     ) async throws(OperatorFailure) -> Outcome {
@@ -344,8 +345,7 @@ package struct ActorRestore: Sendable {
         if Self.wasAlreadyParkedByRestore(parked), let unfinished = try await replaced.unfinishedRestore() {
             return Outcome(staysParked: unfinished.staysParked)
         }
-        // The detail ends with the reason for which the actor is parked, which can be an earlier one.
-        let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
+        let staysParked: Bool = !parked.changed && !Self.hasOwnReason(parked)
         do throws(OperatorFailure) {
             let image: ActorImage = try await currentImage()
             let copy: SavedCopy = try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
@@ -363,8 +363,14 @@ package struct ActorRestore: Sendable {
 
     /// Interprets the outcome of a `park` command. Released nodes state the earlier reason only in its text.
     private static func wasAlreadyParkedByRestore(_ outcome: SteeringOutcome) -> Bool {
-        let restoreReasons = [parkingReason, Steering.restoringPrefix, Steering.restoredPrefix]
-        return !outcome.changed && restoreReasons.contains { outcome.detail.contains($0) }
+        guard !outcome.changed else { return false }
+        let nodeReasons: [String] = [Steering.restoringPrefix, Steering.restoredPrefix]
+        return hasOwnReason(outcome) || nodeReasons.contains { outcome.detail.contains($0) }
+    }
+
+    /// Whether `parkingReason` is the whole reason, and not the end of an operator's own one.
+    private static func hasOwnReason(_ outcome: SteeringOutcome) -> Bool {
+        outcome.detail.hasSuffix(": " + parkingReason)
     }
 
     private func sendCommand(

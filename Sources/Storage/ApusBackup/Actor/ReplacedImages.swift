@@ -102,8 +102,8 @@ extension ReplacedImages {
         let time: UInt64
     }
 
-    /// Deletes the files from before `horizon`, unless their deployment still has an older backup. A file that
-    /// does not name its deployment stays while any deployment has one.
+    /// Deletes the files from before `horizon`, unless their deployment still has an older backup. A file
+    /// that does not name its deployment stays while any deployment has one.
     /// - Parameter horizon: The time of the caller's oldest remaining backup, in microseconds since 1970.
     static func expire(before horizon: UInt64, in store: any BackupStore) async throws {
         var expired: [(file: String, writer: String?, time: UInt64)] = []

@@ -7,8 +7,7 @@ extension StagedBackup {
     /// The entries of a data directory, without the suffixes of copies and temporary files.
     private static let ownNames: Set<Substring> = [
         "access", "adoption", "audit", "backup-lineage", "backup-time", "ballast", "cluster", "control",
-        "damaged",
-        "disk-probe", "identity", "incoming", "lanes", "parts", "replaced", "restore", "running",
+        "damaged", "disk-probe", "identity", "incoming", "lanes", "parts", "replaced", "restore", "running",
         "scan-position", "set-aside", "uncertain",
     ]
     private static let ownSuffixes: Set<Substring> = [

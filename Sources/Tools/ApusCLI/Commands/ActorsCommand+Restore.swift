@@ -104,7 +104,7 @@ extension ActorsCommand {
             if let cluster = selection.cluster { words += ["--cluster", cluster] }
             if undo { words.append("--undo") }
             if acceptDataLoss { words.append("--accept-data-loss") }
-            words += ["--yes", "--repeat", "*"]
+            words += s3.arguments + common.connectionArguments + ["--yes", "--repeat", "*"]
             return Remedy("to repeat that work", arguments: words)
         }
 

@@ -120,7 +120,8 @@ private struct ActorSelector {
     /// The matches of all batches so far.
     private(set) var selected: Set<String> = []
 
-    /// Returns nil if the filter has only kinds. The program selects those, because it knows their former names.
+    /// Returns nil if the filter has only kinds. The program selects those, because it knows their former
+    /// names.
     init?(_ filter: ActorFilter, in point: RestorePoint) throws {
         var conditions: ActorFilter = filter
         conditions.kinds = []
@@ -132,7 +133,8 @@ private struct ActorSelector {
         search = try BackupSearch(conditions, cluster: cluster, now: now)
     }
 
-    /// Returns the addresses of the matching actors in state stores, and of those that are too damaged to test.
+    /// Returns the addresses of the matching actors in state stores, and of those that are too damaged to
+    /// test.
     mutating func select(in paths: [String]) throws -> Set<String> {
         var addresses: Set<String> = []
         for path in paths {
@@ -150,8 +152,7 @@ private struct ActorSelector {
 
     func requireCompleteSelection() throws(OperatorFailure) {
         guard search.unindexedCount > 0 else { return }
-        throw .ended(
-            "\(search.unindexedCount) actors lack the filter's attributes until their backfill; try again later"
-        )
+        let count: Int = search.unindexedCount
+        throw .ended("\(count) actors lack the filter's attributes until their backfill; try again later")
     }
 }

@@ -95,8 +95,8 @@ struct Backups: Feature {
         }
     }
 
-    /// Restores a deleted actor whole. For an existing one, checks that its history stays, and then undoes the
-    /// restore, because the models of the features assume that the state agrees with the run.
+    /// Restores a deleted actor whole. For an existing one, checks that its history stays, and then undoes
+    /// the restore, because the models of the features assume that the state agrees with the run.
     private func restore(_ actor: TestActor, from backup: Backup) async throws {
         let world: World = actor.world
         let port: Int = world.deployment.ports[0]

@@ -77,9 +77,9 @@ struct CommandGrammarPageTests {
             "queues undelivered",
         ]
         #expect(lists.subtracting(filtered) == [])
-        // A token is restricted to kinds, and `verify` reads whole partitions.
+        // A token is restricted to kinds.
         let ownKinds: [Command] = commands.filter { $0.option("kind") != nil && !$0.hasFilter }
-        #expect(ownKinds.map(\.name) == ["tokens create", "verify"])
+        #expect(ownKinds.map(\.name) == ["tokens create"])
     }
 
     @Test("Every duration accepts seconds, minutes and days")
