@@ -83,7 +83,7 @@ private struct Agency: Registry {
     var plain = Plain()
 }
 
-extension Agency.Chat: SubAgent where Role == Agency.Helping {}
+extension Agency.Chat: SubAgent, _SubAgentKind where Role == Agency.Helping {}
 
 extension Workflow {
     fileprivate mutating func delegate(_ task: String, _ model: any ChatModel) async throws -> String {
