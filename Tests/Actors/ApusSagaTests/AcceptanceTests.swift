@@ -157,6 +157,21 @@ struct AcceptanceTests {
         #expect(names == (format == .v10 ? ["*"] : recorded))
     }
 
+    @Test("A child that its parent starts again stays paused")
+    func restartedChildStaysPaused() throws {
+        let shop = try SagaShop(child: { workflow, _ in try await workflow.idle() }) { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", input: "lamp")
+            try await workflow.idle()
+        }
+        try shop.send(.pause(reason: "audit"), to: "sale/child")
+        let firstRun: String? = try shop.node.json("run", "id", of: "sale/child")
+        try shop.send(.rewind(to: "pay", isPreview: false))
+        #expect(try shop.node.json("run", "id", of: "sale/child") != firstRun)
+        #expect(try shop.status("sale/child") == "paused")
+        try shop.send(.resume, to: "sale/child")
+        #expect(try shop.status("sale/child") == "waiting")
+    }
+
     @Test(
         "A used message returns only by choice, and a paused run stays paused",
         arguments: [Steering.Command.restart(), .rewind(to: "read")], [false, true])

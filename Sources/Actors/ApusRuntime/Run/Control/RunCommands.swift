@@ -359,7 +359,7 @@ struct RunCommands {
         _ action: PendingCommand.Action, _ plan: RunPlan, outcome: String
     ) throws -> RunCommandResult {
         let isPostponed: Bool = plan.isPostponed || plan.refusal != nil
-        let pause: String? = request.parent == nil ? shared.core.record.pauseReason : nil
+        let pause: String? = shared.core.record.pauseReason
         let outcome: String = outcome + (pause == nil ? "" : pauseClause(isPostponed: isPostponed))
         func claim() throws {
             try requireInterruptibleSteps()
