@@ -62,6 +62,15 @@ extension ActorError {
         lines += choices.flatMap { ["\($0.purpose):", "  " + $0.command] }
         return ActorError(.acceptanceRequired, lines.joined(separator: "\n"), metadata: needs.metadata)
     }
+
+    /// Adds options of `apus` to each command that such a refusal lists. Returns any other error unchanged.
+    package func addingToChoices(_ options: [String]) -> ActorError {
+        guard self.is(.acceptanceRequired) else { return self }
+        let start: String = "\n  apus "
+        let words: String = options.map { Remedy.quoted($0) + " " }.joined()
+        return ActorError(
+            .acceptanceRequired, message.replacing(start, with: start + words), metadata: metadata)
+    }
 }
 
 extension Steering {

@@ -17,7 +17,9 @@ struct ActorDeletion: Sendable {
     let includesKept: Bool
     let isPreview: Bool
     /// The rollbacks that the deletion may discard.
-    var options: Steering.Options = []
+    let options: Steering.Options
+    /// The options that select the node in a suggested command.
+    let connectionArguments: [String]
 
     private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         guard !isPreview else { return try await predictOutcome(target) }
@@ -51,12 +53,54 @@ struct ActorDeletion: Sendable {
         guard isPreview else { return [] }
         do throws(OperatorFailure) {
             let (plan, _) = try await node.read(ReadDeletionPlan(), of: target.address)
-            var needs: Acceptance = plan.needs ?? Acceptance()
-            if options.contains(.noRollback) { needs.noRollback = false }
-            if options.contains(.abandon) { needs.abandon = false }
+            let needs: Acceptance = missingOptions(for: plan)
             return plan.consequences + (needs.isEmpty ? [] : ["needs \(needs.flags)"])
         } catch .refused(let error) {
             return ["its unfinished work is unknown: \(error.message)"]
+        }
+    }
+
+    private func missingOptions(for plan: ReadDeletionPlan.Output) -> Acceptance {
+        var needs: Acceptance = plan.needs ?? Acceptance()
+        if options.contains(.noRollback) { needs.noRollback = false }
+        if options.contains(.abandon) { needs.abandon = false }
+        return needs
+    }
+
+    /// Throws if a node would refuse one of the deletions (W300). The rollback of a run that survives can
+    /// depend on any other target, and the run would react to the deletion of its children.
+    func requireAcceptance(for targets: [ActorSelection.Target]) async throws {
+        guard !isPreview, !options.isSuperset(of: [.noRollback, .abandon]) else { return }
+        var refused: [ActorAddress] = []
+        var all = Acceptance()
+        try await ActorBatches.forEach(of: targets.map(\.address)) { address in
+            try await missingOptions(toDelete: address)
+        } receive: { address, needs in
+            if !needs.isEmpty { refused.append(address) }
+            if needs.noRollback { all.noRollback = true }
+            if needs.abandon { all.abandon = true }
+        }
+        guard !refused.isEmpty else { return }
+        throw OperatorFailure.ended(
+            """
+            nothing was changed, because these actors have rollbacks or unsettled operations that would be \
+            lost: \(refused.sorted().abridgedNames)
+            To list them, repeat the command with --preview.
+            To roll unfinished runs back first, use `apus runs cancel --rollback` with the same filter.
+            To accept the loss, repeat the command with \(all.flags).
+            """)
+    }
+
+    private func missingOptions(toDelete address: ActorAddress) async throws(OperatorFailure) -> Acceptance {
+        do throws(OperatorFailure) {
+            let (plan, _) = try await node.read(ReadDeletionPlan(), of: address)
+            let needs: Acceptance = missingOptions(for: plan)
+            if needs.isEmpty || includesKept { return needs }
+            let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: address))
+            return actor.kept == true ? Acceptance() : needs
+        } catch .refused(let error) where !error.isOutage {
+            // The deletion itself reports an actor that is missing or unreadable.
+            return Acceptance()
         }
     }
 
@@ -71,7 +115,8 @@ struct ActorDeletion: Sendable {
             } catch {
                 guard case .refused(let cause) = error else { throw error }
                 if stopsAtOutage, cause.isOutage { throw error }
-                return cause.is(.actorNotFound) ? .changed : .rejected(cause.message)
+                if cause.is(.actorNotFound) { return .changed }
+                return .rejected(cause.addingToChoices(connectionArguments).message)
             }
         } receive: { target, outcome in
             report.add(outcome, of: target)

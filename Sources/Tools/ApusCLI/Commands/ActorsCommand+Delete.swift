@@ -13,7 +13,8 @@ extension ActorsCommand {
                 --include-kept. A filter without --status also selects runs that have not finished.
 
                 If the filter is only --key or --kind, the command first pauses the selected runs, so that \
-                none reacts to the deletion of another. Repeat an interrupted command to finish its work.
+                none reacts to the deletion of another. It deletes nothing if one of the actors needs \
+                --no-rollback or --abandon. Repeat an interrupted command to finish its work.
 
                 If the filter is only --key and there is no --plan, the command also deletes the \
                 sub-agents that the selected chats have created, and waits for the deleted actors' \
@@ -93,7 +94,8 @@ extension ActorsCommand {
             var report = DeletionReport(isPreview: isPreview, isJSON: common.json)
             let deletion = ActorDeletion(
                 node: node, filter: try actors.selection.filter, includesKept: includeKept,
-                isPreview: isPreview, options: [noRollback ? .noRollback : [], abandon ? .abandon : []])
+                isPreview: isPreview, options: [noRollback ? .noRollback : [], abandon ? .abandon : []],
+                connectionArguments: common.connectionArguments)
             var targets = try await actors.targets(at: node, defaultStatuses: [])
             try await warnAboutUndeliveredMessages(at: node)
             var needsCompleteSelection: Bool = !isPreview
@@ -129,6 +131,7 @@ extension ActorsCommand {
         private func deleteInOrder(
             _ targets: [ActorSelection.Target], _ deletion: ActorDeletion, _ report: inout DeletionReport
         ) async throws -> ErasureReview? {
+            try await deletion.requireAcceptance(for: targets)
             var ordered = OrderedDeletion(deletion, of: actors, including: arrivals)
             if try isErasure { ordered.subAgents = SubAgentErasure(for: deletion) }
             defer { ordered.subAgents?.warnOfOmissions(in: report) }

@@ -81,9 +81,10 @@ struct ManagementArguments: ParsableArguments {
             counts.skipped += 1
             resultText = "skipped: the actor no longer exists"
         } catch {
-            guard case .refused = error else { throw error }
+            guard case .refused(let cause) = error else { throw error }
             counts.refused += 1
-            resultText = "rejected: \(error)"
+            let refusal = OperatorFailure.refused(cause.addingToChoices(common.connectionArguments))
+            resultText = "rejected: \(refusal)"
         }
         guard common.json else {
             let lines: [String] = resultText.split(separator: "\n").map { Phrases.oneLine(String($0)) }

@@ -157,7 +157,13 @@ struct CommonOptions: ParsableArguments {
     /// Runs `work` with a connection, and converts an `OperatorFailure` into a message and an exit code.
     func perform(_ work: (NodeConnection) async throws -> Void) async throws {
         let connection = try connection
-        try await OperatorCommand.perform { try await work(connection) }
+        try await OperatorCommand.perform {
+            do {
+                try await work(connection)
+            } catch OperatorFailure.refused(let error) {
+                throw OperatorFailure.refused(error.addingToChoices(connectionArguments))
+            }
+        }
     }
 
     /// Sends a request, and prints the response as JSON or as the lines that `text` returns.

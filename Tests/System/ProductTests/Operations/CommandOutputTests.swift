@@ -75,7 +75,10 @@ struct CommandOutputTests {
             let plan = try await shell.apus("runs restart --kind clinic", status: 1)
             #expect(plan.output.contains("2 selected: 2 would change") && plan.errors.contains("pass --yes"))
             #expect(plan.output.contains("\n    needs --repeat"))
-            let refusal: String = try await shell.apus("runs restart --kind clinic --yes", status: 1).output
+            let node: String = "--node http://127.0.0.1:\(shell.world.deployment.ports[0])"
+            let restart: String = "runs restart --kind clinic --yes \(node)"
+            let refusal: String = try await shell.apus(restart, status: 1).output
+            #expect(refusal.contains("apus \(node) runs restart clinic/ada"))
             #expect(refusal.hasSuffix("0 changed, 0 unchanged, 2 rejected\n"))
             #expect(try await shell.commands(of: "clinic/ada") == [])
 

@@ -85,6 +85,21 @@ struct BusyErasureTests {
         }
     }
 
+    @Test("W300: an erasure that would lose one rollback deletes and pauses nothing")
+    func refusedErasureChangesNothing() async throws {
+        try await withShop { shop in
+            try await shop.open(tenant: "one")
+            let ledger: [String] = shop.ledger
+            await #expect(throws: Violation.self) {
+                try await shop.apus("actors", "delete", "--key", "one/%", "--yes")
+            }
+            try await shop.deployment.settle()
+            #expect(shop.ledger == ledger)
+            #expect(try await shop.count("prefix=one") == 17)
+            #expect(try await shop.count("status=paused") == 0)
+        }
+    }
+
     @Test("A deletion with another filter pauses nothing, so the same runs refund and charge")
     func otherFiltersDoNotPause() async throws {
         try await withShop { shop in
