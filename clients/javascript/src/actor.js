@@ -216,8 +216,7 @@ export class Actor {
   /**
    * Lets a run go back to one of its steps and go on from there.
    * @param {string} step its path in the history
-   * @param {SteeringOptions & { preview?: boolean }} [options] `preview`: nothing is done, and the outcome
-   *   tells what would be
+   * @param {import("../types/index.js").RepeatOptions} [options]
    */
   rewind(step, options) {
     return this.#steer("rewind", options, { step })
@@ -225,7 +224,7 @@ export class Actor {
 
   /**
    * Lets the run begin again.
-   * @param {SteeringOptions & { input?: unknown }} options `input`: another one than before
+   * @param {import("../types/index.js").RepeatOptions & { input?: unknown }} options `input`: a new input
    */
   restart({ input, ...options } = {}) {
     return this.#steer("restart", options, { input })

@@ -9,10 +9,11 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pydantic
 import pytest
-from servers import TOKEN, Node, free_address
+from servers import TOKEN, Node, Process, free_address, wait_until
 
 import apus
 
@@ -96,6 +97,23 @@ def test_a_run_can_be_awaited_and_cancelled(client):
     assert cancelled.cancel().changed
     with pytest.raises(apus.RunCancelledError):
         cancelled.result()
+
+
+def test_a_rollback_is_discarded_only_by_choice(folder: Path, services: Process) -> None:
+    with Node("steered-shop", folder / "charged", services) as node:
+        node.wait_until_listening()
+        with apus.Client(node.url, token=TOKEN, timeout=120) as client:
+            cancelled, deleted = client.actor("order", "cancelled"), client.actor("order", "deleted")
+            cancelled.create()
+            deleted.create()
+            wait_until(lambda: cancelled.describe().run.status == deleted.describe().run.status == "waiting")
+            for command in (cancelled.cancel, deleted.destroy, lambda: deleted.destroy(abandon=True)):
+                with pytest.raises(apus.ApusError, match="--no-rollback"):
+                    command()
+            assert cancelled.cancel(rollback=False).changed
+            deleted.destroy(rollback=False)
+            with pytest.raises(apus.NotFoundError):
+                deleted.describe()
 
 
 def test_a_failed_run_raises(shop, services):

@@ -54,7 +54,7 @@ export function openBulk(name, selected) {
     }
     current.shown = targets.map((target, index) => ({ ...target, needs: outcomes[index].plan?.needs }))
     current.text = (name === "recover" ? describeExample(outcomes) : describePlans(outcomes))
-      + describeRepeats(current.shown)
+      + describeRepeats(current.shown) + describeKeptWork(current.shown)
     dialog.draw()
   }
 
@@ -150,6 +150,13 @@ function describeRepeats(targets) {
   const names = [...new Set(repeating.flatMap(({ needs }) => needs?.repeat ?? []))]
     .map(name => name === "*" ? "any unreversed work" : `“${name}”`)
   return `\nIn ${several(repeating.length, "run")}, this work can happen twice: ${names.join(", ")}.`
+}
+
+/** Counts the runs whose work a confirmed cancellation leaves. @param {Target[]} targets @returns {string} */
+function describeKeptWork(targets) {
+  const total = targets.filter(({ needs }) => needs?.noRollback).length
+  if (total === 0) return ""
+  return `\nIn ${several(total, "run")}, work stays in effect, and can no longer be rolled back.`
 }
 
 /** @typedef {import("./acceptance.js").Needs} Needs */

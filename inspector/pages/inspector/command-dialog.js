@@ -56,7 +56,7 @@ export async function openCommand(actor, name, values, known) {
     typed[field] = value
     outcome.answer = undefined
     if (field === "queue" || field === "action") propose()
-    const changesPlan = ["rollback", "abandon", "withoutRollback", "to", "step"].includes(field)
+    const changesPlan = ["rollback", "abandon", "withoutRollback", "to", "step", "messages"].includes(field)
     if (changesPlan) plan = askPlan(command, actor, typed, dialog.draw)
     dialog.draw()
   }
@@ -73,7 +73,7 @@ export async function openCommand(actor, name, values, known) {
     if (!userName()) person.name = typed.by
     const label = `${name === "call" ? `Call of ${typed.action}` : command.title} on ${actor}`
     try {
-      const input = { ...typed, ...given(), accepted: acceptanceOf(plan.needs, typed.messages) }
+      const input = { ...typed, ...given(), accepted: acceptanceOf(plan.needs) }
       const value = await whilePending(label, () => command.perform(actor, input))
       outcome = { answer: { value } }
       if (!dialog.isOpen()) keepNotice(`${label} has finished. ${summary(name, value)}`)
@@ -146,7 +146,8 @@ export async function openCommand(actor, name, values, known) {
       h("p", command.says),
       !part && typed.body !== undefined && [h("h3", "Message"), json(typed.body)],
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
-      plan.needs?.messages && messagesField(typed.messages, value => set("messages", value)),
+      (plan.needs?.messages || typed.messages)
+        && messagesField(typed.messages, value => set("messages", value)),
       // This button follows the fields, because the first control of a dialog receives the focus.
       typed.canPause && h("p.preview.first-step",
         "The rollback is still being retried. Stop that first, so that the operation is not reversed twice.",

@@ -27,7 +27,8 @@ const who = ({ by, reason, ifRun, preview, accepted }) =>
 /** A node that lacks an option rejects this value. @param {any} isSet @returns {string | undefined} */
 export const required = isSet => isSet ? "required" : undefined
 /** @param {Record<string, any>} values @returns {object} */
-const repeating = ({ rollback, abandon }) => ({ rollback: required(rollback), abandon: abandon || undefined })
+const repeating = ({ rollback, abandon, messages }) =>
+  ({ rollback: required(rollback), abandon: abandon || undefined, messages: messages || undefined })
 
 /** @param {any} actor @returns {Promise<{ detail: string, plan: object }>} */
 async function deletionPlan(actor) {

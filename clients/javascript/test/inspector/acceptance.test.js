@@ -51,8 +51,9 @@ test("a restart needs a choice for a used message", async () => {
     choice.value = "discard"
     choice.dispatchEvent(new Event("change"))
   }`)
+  await page.shows(/^these messages are discarded/m)
   await page.press("Restart", "dialog")
-  await page.shows("these messages are discarded")
+  await page.shows(/Done: .*these messages are discarded/)
   await reaches("packed", "waiting")
   await page.close()
 })

@@ -52,6 +52,8 @@ export async function typed() {
   await client.actor("order", "o").call("anything", state, { timeoutMs: Infinity })
   const { run } = await counter.get()
   if (run?.status === "waiting") await counter.cancel({ by: "ada", rollback: true })
+  await counter.restart({ repeat: ["charge"], messages: "discard" })
+  await counter.destroy({ rollback: false, abandon: true })
   client.on("online", online => void (online === true))
 
   for await (const value of counter.callStream("watch", 1, { after: "7" })) value.count.toFixed()
