@@ -79,7 +79,7 @@ struct BulkManagementTests {
             for _ in 0..<2 {
                 let reply = try await caller.send(
                     .POST, "/actors?command=restart&kind=parcel", headers: [("Idempotency-Key", "once")],
-                    body: Array(#"{"by":"ada"}"#.utf8))
+                    body: Array(#"{"by":"ada","repeat":["weigh"]}"#.utf8))
                 #expect(
                     try JSONValue(reply.body)["actors"]?.array?.map { $0["changed"]?.boolean } == [
                         true, true, true,

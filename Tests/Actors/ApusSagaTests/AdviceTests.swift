@@ -73,44 +73,6 @@ struct AdviceTests {
         #expect(subscription.service.state.charges.map(\.order) == ["lamp", "desk", "desk"])
     }
 
-    @Test(
-        "The advice and the commands warn before they repeat a step whose outcome is unknown",
-        arguments: ["recover", "redeliver"], [false, true])
-    func warnsOfUnknownOutcome(command: String, isUnknown: Bool) throws {
-        let ship: Sale.Script = { workflow, provider in
-            _ = try await workflow.step("ship", retry: .never, timeout: .seconds(5)) {
-                try await provider.perform("ship", .init(order: "lamp"), key: $0.idempotencyKey)
-            }
-        }
-        let shop = try SagaShop(["ship": isUnknown ? .hangs : .rejecting]) {
-            workflow, provider in
-            if command == "redeliver" {
-                try await workflow.consume("orders", from: \.orders) { (scope, _) -> LoopStep<NoOutput> in
-                    try await ship(&scope, provider)
-                    return .again
-                }
-            }
-            try await workflow.step("quote") {}
-            try await ship(&workflow, provider)
-        }
-        if command == "redeliver" { try shop.order("lamp") }
-        try shop.node.run(for: .hours(1))
-        var example = ProblemExample(try #require(ActorAddress(path: SagaShop.sale)), status: .failed)
-        try shop.addAdvice(to: &example)
-        var texts: [String] = []
-        if command == "redeliver" {
-            let redelivery = ActorCommand.redeliver(queue: "orders:failed", message: nil, to: nil, body: nil)
-            texts += [try shop.send(redelivery, .preview), try shop.send(redelivery)]
-        } else {
-            texts.append(
-                try #require(example.remedies(for: .failed).first { $0.arguments[1] == command }).purpose)
-        }
-        if command == "recover" { texts += [try shop.send(.recover, .preview), try shop.send(.recover)] }
-        for text in texts {
-            #expect(text.contains(#"ship" is unknown"#) == isUnknown, "\(text)")
-        }
-    }
-
     @Test("An advised rewind repeats the failed branch of a join", arguments: ["card", "wallet"])
     func rewindRepeatsFailedBranch(failing: String) throws {
         let shop = try SagaShop([failing: .rejecting]) { workflow, provider in

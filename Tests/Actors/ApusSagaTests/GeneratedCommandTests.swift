@@ -35,7 +35,7 @@ struct GeneratedCommandTests {
     ]
 
     /// Their number is odd, so that each runs with an idle and with a busy actor.
-    private static let scripts: [Payer.Script] =
+    static let scripts: [Payer.Script] =
         consumers + [Billing.saga, Billing.attempt, Billing.deadline, parallelSaga, sagaThatCatchesAll]
 
     private func owedKeys(of billing: Billing) throws -> Set<String> {

@@ -43,7 +43,7 @@ extension SagaShop {
         case "restart": return try send(.restart(input: nil), options, to: actor)
         case "rewind":
             return try send(.rewind(to: arguments.last ?? "", isPreview: false), options, to: actor)
-        case "cancel": return try send(.cancel(rollback: false), to: actor)
+        case "cancel": return try send(.cancel(rollback: nil), to: actor)
         default: throw ActorError("unknown_remedy", "\(arguments)")
         }
     }

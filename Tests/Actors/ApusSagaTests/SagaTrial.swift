@@ -155,7 +155,7 @@ struct SagaTrial {
         switch words[1] {
         case "recover": command = .recover
         case "retry": command = .retry
-        case "cancel": command = .cancel(rollback: false)
+        case "cancel": command = .cancel(rollback: nil)
         case "restart": command = .restart(input: nil)
         case "rewind": command = .rewind(to: value("--to"), isPreview: false)
         case "fail":

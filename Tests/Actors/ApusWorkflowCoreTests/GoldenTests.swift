@@ -366,8 +366,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 23, newest: 22)) {
-            try HistoryEntry.decode([23] + Self.headerBytes.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 25, newest: 24)) {
+            try HistoryEntry.decode([25] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])
@@ -390,8 +390,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.headerBytes + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 19, newest: 18)) {
-            try RunRecord.decode([19])
+        #expect(throws: WireError.version(what: "run record", found: 20, newest: 19)) {
+            try RunRecord.decode([20])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

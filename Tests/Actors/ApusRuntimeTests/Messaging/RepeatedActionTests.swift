@@ -156,6 +156,7 @@ struct RepeatedActionTests {
         try fail("payout/call", with: .changeAndTimeout)
         try node.perform(.steer(.failStep("pay")), on: "payout/call")
         #expect(try node.status(of: "payout/call") == "failed")
+        node.confirmsPlans = false
         #expect(throws: ActorError.self) { try node.command(.recover, on: "payout/call") }
         try node.perform(.steer(repeatingRecovery), on: "payout/call")
         #expect(log.entries.count == 2 && log.names.count == 1)
