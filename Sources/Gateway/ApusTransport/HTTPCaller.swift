@@ -3,7 +3,8 @@ import Synchronization
 
 /// Sends requests to one node, without proxies or redirects.
 ///
-/// Each request uses a new connection, so a failure to connect proves that the request was not performed.
+/// By default, each request uses a new connection, so a failure to connect proves that the request was not
+/// performed.
 package struct HTTPCaller: Sendable {
     /// One dialer for each certificate authority file, so that a process creates each TLS context once.
     private static let dialers = Mutex<[String?: NodeDialer]>([:])
@@ -12,6 +13,7 @@ package struct HTTPCaller: Sendable {
     private let token: String?
     private let caFile: String?
     private let bodyBytesMax: Int
+    private let idleConnections: IdleConnections = IdleConnections()
 
     /// Creates a caller that authenticates with `token`, and rejects responses larger than `bodyBytesMax`.
     /// `caFile` is a PEM file of trusted certificate authorities, or `nil` to use the system's trust store.
@@ -29,13 +31,16 @@ package struct HTTPCaller: Sendable {
         self.init(NodeAddress(host: host, port: port), token: token, bodyBytesMax: bodyBytesMax)
     }
 
+    /// - Parameter reusesConnection: Pass true only for a request that is sent again after a lost connection,
+    ///   because the node may have just closed the reused one.
     package func send(
         _ method: HTTPMethod, _ path: String, headers: [(String, String)] = [], body: [UInt8] = [],
-        timeout: Duration = .seconds(10)
+        timeout: Duration = .seconds(10), reusesConnection: Bool = false
     ) async throws(HTTPFailure) -> HTTPReply {
         try await dialer.send(
             method, path, to: address, token: token, headers: headers, json: body,
-            responseBytesMax: bodyBytesMax, timeout: timeout)
+            responseBytesMax: bodyBytesMax, timeout: timeout,
+            reusing: reusesConnection ? idleConnections : nil)
     }
 
     private var dialer: NodeDialer {

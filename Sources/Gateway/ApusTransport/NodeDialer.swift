@@ -55,36 +55,35 @@ package final class NodeDialer: Sendable {
             }
     }
 
-    /// Sends one request on a new connection.
+    /// Sends one request, on a new connection unless `idle` has one.
     ///
     /// The timeout covers connecting, sending and receiving. Connecting may take all of it, because a busy
     /// node accepts connections late and the kernel retries the handshake. If the server responds before the
     /// whole body has been sent, the upload stops and that response is returned.
     package func send(
         _ method: HTTPMethod, _ path: String, to address: NodeAddress, token: String? = nil,
-        headers: [(String, String)] = [], json: [UInt8] = [], responseBytesMax: Int, timeout: Duration
+        headers: [(String, String)] = [], json: [UInt8] = [], responseBytesMax: Int, timeout: Duration,
+        reusing idle: IdleConnections? = nil
     ) async throws(HTTPFailure) -> HTTPReply {
-        let head = try Self.head(
+        var head = try Self.head(
             method, path, to: address, token: token, headers: headers, bodyBytes: json.count)
-        let loop = MultiThreadedEventLoopGroup.singleton.next()
-        let response = loop.makePromise(of: HTTPReply.self)
+        if idle == nil { head.headers.replaceOrAdd(name: "Connection", value: "close") }
         let deadline = NIODeadline.now() + TimeAmount(timeout)
-        connect(to: address, on: loop, within: timeout).flatMapThrowing { channel in
-            let timer = loop.scheduleTask(deadline: deadline) { response.fail(HTTPFailure.timedOut) }
-            response.futureResult.whenComplete { _ in
-                timer.cancel()
-                channel.close(promise: nil)
+        let connected: EventLoopFuture<any Channel> =
+            idle?.take().map { $0.eventLoop.makeSucceededFuture($0) }
+            ?? connectForHTTP(to: address, within: timeout)
+        let response: EventLoopFuture<HTTPReply> = connected.flatMap { [head] channel in
+            Self.exchange(head, json, on: channel, bytesMax: responseBytesMax, by: deadline).always {
+                result in
+                if let idle, case .success(let reply) = result, reply.isSuccess, reply.isKeepAlive {
+                    idle.add(channel)
+                } else {
+                    channel.close(promise: nil)
+                }
             }
-            guard NIODeadline.now() < deadline else { throw HTTPFailure.timedOut }
-            let pipeline = channel.pipeline.syncOperations
-            try pipeline.addHTTPClientHandlers()
-            try pipeline.addHandler(ResponseReceiver(response, bytesMax: responseBytesMax))
-            channel.write(HTTPClientRequestPart.head(head), promise: nil)
-            channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: json))), promise: nil)
-            channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-        }.cascadeFailure(to: response)
+        }
         do {
-            return try await response.futureResult.get()
+            return try await response.get()
         } catch {
             switch error {
             case let failure as HTTPFailure: throw failure
@@ -92,6 +91,36 @@ package final class NodeDialer: Sendable {
             default: throw .brokenOff(HTTPFailure.reason(error))
             }
         }
+    }
+
+    private func connectForHTTP(
+        to address: NodeAddress, within limit: Duration
+    ) -> EventLoopFuture<any Channel> {
+        let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
+        return connect(to: address, on: loop, within: limit).flatMapThrowing { channel in
+            try channel.pipeline.syncOperations.addHTTPClientHandlers()
+            return channel
+        }
+    }
+
+    /// Writes a request, and returns its response. Call it on the channel's event loop.
+    private static func exchange(
+        _ head: HTTPRequestHead, _ json: [UInt8], on channel: any Channel, bytesMax: Int,
+        by deadline: NIODeadline
+    ) -> EventLoopFuture<HTTPReply> {
+        let response = channel.eventLoop.makePromise(of: HTTPReply.self)
+        let timer = channel.eventLoop.scheduleTask(deadline: deadline) { response.fail(HTTPFailure.timedOut) }
+        response.futureResult.whenComplete { _ in timer.cancel() }
+        do {
+            guard NIODeadline.now() < deadline else { throw HTTPFailure.timedOut }
+            try channel.pipeline.syncOperations.addHandler(ResponseReceiver(response, bytesMax: bytesMax))
+            channel.write(HTTPClientRequestPart.head(head), promise: nil)
+            channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: json))), promise: nil)
+            channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
+        } catch {
+            response.fail(error)
+        }
+        return response.futureResult
     }
 
     private static func head(
@@ -106,7 +135,7 @@ package final class NodeDialer: Sendable {
         let defaultPort = address.isSecure ? ":443" : ":80"
         if host.hasSuffix(defaultPort) { host.removeLast(defaultPort.count) }
 
-        var fields: HTTPHeaders = ["Host": host, "Connection": "close"]
+        var fields: HTTPHeaders = ["Host": host]
         if bodyBytes > 0 || method == .POST || method == .PUT {
             fields.add(name: "Content-Type", value: "application/json")
             fields.add(name: "Content-Length", value: "\(bodyBytes)")
@@ -127,8 +156,8 @@ package final class NodeDialer: Sendable {
     }
 }
 
-/// Completes a promise with the first response or error.
-private final class ResponseReceiver: ChannelInboundHandler {
+/// Completes a promise with the first response or error, and leaves the pipeline after that response.
+private final class ResponseReceiver: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPClientResponsePart
     private let promise: EventLoopPromise<HTTPReply>
     private let bytesMax: Int
@@ -141,11 +170,15 @@ private final class ResponseReceiver: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {
-        case .head(let head): reply.status = Int(head.status.code)
+        case .head(let head):
+            reply.status = Int(head.status.code)
+            reply.isKeepAlive = head.isKeepAlive
         case .body(let buffer) where reply.body.count + buffer.readableBytes > bytesMax:
             promise.fail(HTTPFailure.brokenOff("the response is too large"))
         case .body(let buffer): buffer.withUnsafeReadableBytes { reply.body.append(contentsOf: $0) }
-        case .end: promise.succeed(reply)
+        case .end:
+            promise.succeed(reply)
+            context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
         }
     }
 

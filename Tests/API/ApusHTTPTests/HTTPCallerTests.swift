@@ -27,6 +27,23 @@ struct HTTPCallerTests {
         #expect(seen.map { $0.headers["content-length"] } == ["0", nil])
     }
 
+    @Test("Only a request that asks for it reuses a connection, and never one that has failed")
+    func connectionsAreReusedOnRequest() async throws {
+        let handler: StubHTTPServer.Handler = { request, response in
+            if request.target == "/cut" { try await response.disconnect() } else { try await response.send() }
+        }
+        let seen = try await withServer(handler) { server in
+            let caller = caller(server.port)
+            _ = try await caller.send(.GET, "/", reusesConnection: true)
+            _ = try await caller.send(.GET, "/")
+            await #expect(throws: HTTPFailure.closedByPeer) {
+                try await caller.send(.GET, "/cut", reusesConnection: true)
+            }
+            _ = try await caller.send(.GET, "/", reusesConnection: true)
+        }
+        #expect(seen.map(\.connection) == [1, 2, 1, 3])
+    }
+
     @Test("Incomplete and oversized responses are classified")
     func incompleteAndOversizedResponsesAreClassified() async throws {
         let handler: StubHTTPServer.Handler = { request, response in

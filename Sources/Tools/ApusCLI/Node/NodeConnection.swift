@@ -98,7 +98,7 @@ package struct NodeConnection: NodeClient {
         while true {
             let left = max(deadline - .now, .seconds(1))
             do throws(OperatorFailure) {
-                return try await send(method, path, body, key: key, within: min(left, time))
+                return try await send(method, path, body, key: key, within: min(left, time), isRetried: true)
             } catch {
                 if case .refused(let cause) = error, cause.is(.upgradePending), !waitsForUpgrade {
                     throw error
@@ -120,8 +120,15 @@ package struct NodeConnection: NodeClient {
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
         within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
+        try await send(method, path, body, key: key, within: time, isRetried: false)
+    }
+
+    private func send(
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration,
+        isRetried: Bool
+    ) async throws(OperatorFailure) -> [UInt8] {
         let target: String = EscapedPath.escape(path) ?? path
-        let reply = try await response(method, target, body, key: key, within: time)
+        let reply = try await response(method, target, body, key: key, within: time, isRetried: isRetried)
         if reply.isSuccess { return reply.body }
         guard let rejection = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
         else { throw .foreign(location, "\(path) returned status \(reply.status)") }
@@ -129,12 +136,14 @@ package struct NodeConnection: NodeClient {
     }
 
     private func response(
-        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration,
+        isRetried: Bool
     ) async throws(OperatorFailure) -> HTTPReply {
         let reply: HTTPReply
         let headers = key.map { [("Idempotency-Key", $0)] } ?? []
         do throws(HTTPFailure) {
-            reply = try await httpClient.send(method, path, headers: headers, body: body, timeout: time)
+            reply = try await httpClient.send(
+                method, path, headers: headers, body: body, timeout: time, reusesConnection: isRetried)
         } catch {
             if case .tls(let problem) = error { throw .tls(location, problem) }
             if error.mayHaveArrived { reachability.hasConnected.store(true, ordering: .relaxed) }
