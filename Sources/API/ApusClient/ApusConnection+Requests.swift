@@ -189,13 +189,13 @@ extension ApusConnection {
     ) -> AsyncThrowingStream<EventDelivery, any Error> {
         connect()
         let limit = configuration.bufferedEventsMax
-        return AsyncThrowingStream(bufferingPolicy: .bufferingOldest(limit)) { continuation in
+        return AsyncThrowingStream(bufferingPolicy: EventBuffer<EventDelivery>.policy) { continuation in
+            let buffer: EventBuffer<EventDelivery> = EventBuffer(continuation, limit: limit)
             let id = updateCore { core, now, effects -> UInt64? in
                 guard core.status != .closed else { return nil }
                 return core.subscribe(to: event, of: actor, after: position, now: now, &effects) {
                     let delivery = EventDelivery(actor: actor, event: event, payload: $0, position: $1)
-                    guard case .dropped = continuation.yield(delivery) else { return }
-                    continuation.finish(throwing: ClientError.slowConsumer(limit: limit))
+                    buffer.add(delivery, payloadBytes: delivery.payload.bytes.count)
                 } reply: { result in
                     guard case .failure(let error) = result else { return }
                     continuation.finish(throwing: error == .closed ? nil : error)

@@ -12,7 +12,8 @@ public struct ClientConfiguration: Sendable {
     public var caFile: String?
     /// The maximum number of pending requests. Further requests fail with `ClientError.tooManyRequests`.
     public var pendingMax = 10_000
-    /// The maximum number of unread events. A subscription that exceeds it ends.
+    /// The number of unread events above which a reader is behind. Its subscription ends if further events of
+    /// 24 MiB arrive before it catches up.
     public var bufferedEventsMax = 1024
     /// The default request timeout.
     public var timeout: Duration = .seconds(60)

@@ -57,7 +57,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
 
     /// Returns the values of an event, starting with those that arrived before this call.
     ///
-    /// The sequence throws `ClientError.slowConsumer` if more than `bufferedEventsMax` events are unread.
+    /// The sequence throws `ClientError.slowConsumer` if its reader stays behind `bufferedEventsMax`.
     public func events<Value>(
         _ event: KeyPath<Definition.Events, Event<Value>>
     ) -> some AsyncSequence<Value, any Error> & Sendable {

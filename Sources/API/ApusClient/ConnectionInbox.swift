@@ -24,7 +24,7 @@ final class ConnectionInbox: Sendable {
 
     private struct State {
         var identity = (id: ConnectionID(rawValue: 0), user: "")
-        var readers: [Topic: [Values.Continuation]] = [:]
+        var readers: [Topic: [EventBuffer<Item>]] = [:]
         /// Values that arrived before their `Topic` had a reader. The first reader of that topic receives
         /// them.
         var unclaimedValues: [Topic: Values] = [:]
@@ -56,13 +56,15 @@ final class ConnectionInbox: Sendable {
     private func addReader(of topic: Topic, _ state: inout State) -> Values {
         let policy: Values.Continuation.BufferingPolicy =
             switch topic {
-            case .event: .bufferingOldest(bufferedValuesMax)
+            case .event: EventBuffer<Item>.policy
             case .signal: .bufferingNewest(bufferedValuesMax)
             case .gap, .opened: .bufferingNewest(1)
             }
         let (values, reader) = Values.makeStream(bufferingPolicy: policy)
         if let end = state.termination { reader.finish(throwing: end) }
-        state.readers[topic, default: []].append(reader)
+        // The other topics drop their oldest values instead of ending.
+        let limit: Int = if case .event = topic { bufferedValuesMax } else { .max }
+        state.readers[topic, default: []].append(EventBuffer(reader, limit: limit))
         return values
     }
 
@@ -118,16 +120,7 @@ final class ConnectionInbox: Sendable {
             let values = addReader(of: topic, &state)
             state.unclaimedValues[topic] = values
         }
-        state.readers[topic]?.removeAll { reader in
-            switch reader.yield(item) {
-            case .terminated: return true
-            case .dropped:
-                guard case .event = topic else { return false }
-                reader.finish(throwing: ClientError.slowConsumer(limit: bufferedValuesMax))
-                return true
-            default: return false
-            }
-        }
+        state.readers[topic]?.removeAll { !$0.add(item, payloadBytes: item.payload.bytes.count) }
     }
 
     private func publish(presence: [ExactString: Payload], _ state: inout State) {
@@ -145,7 +138,7 @@ final class ConnectionInbox: Sendable {
     func finish(throwing error: (any Error)?) {
         state.withLock { state in
             state.termination = .some(error)
-            for reader in state.readers.values.joined() { reader.finish(throwing: error) }
+            for reader in state.readers.values.joined() { reader.continuation.finish(throwing: error) }
             for reader in state.presenceReaders { reader.finish(throwing: error) }
         }
     }
