@@ -3,7 +3,6 @@ import ApusStorage
 
 /// Read access to one actor's items in the state store. Recent records may not have been applied yet.
 package protocol ActorStorage: Sendable {
-    func items(in space: ItemSpace) throws -> [StoredItem]
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]?
     /// Returns the items whose identifiers are in `first...last`.
     func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]

@@ -54,8 +54,6 @@ private struct BackedUpItems: ActorStorage {
     let file: StateStoreCopy
     let actor: ActorID
 
-    func items(in space: ItemSpace) throws -> [StoredItem] { try items(from: [], limit: .max, in: space) }
-
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]? {
         try items(from: id, through: id, in: space).first?.body
     }

@@ -233,10 +233,6 @@ struct StoredItems: ActorStorage {
     let actor: ActorID
     let partition: PartitionID
 
-    func items(in space: ItemSpace) throws -> [StoredItem] {
-        try store.items(of: actor, in: partition, space: space)
-    }
-
     func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem] {
         try store.items(from: first, through: last, of: actor, in: partition, space: space)
     }

@@ -80,7 +80,7 @@ final class ActionOutcomes {
         guard mayHaveStoredTurns else { return }
         let requests: [StoredTurns]
         do {
-            requests = try StoredTurns.grouping(host.storage.items(in: .actionTurn))
+            requests = try StoredTurns.grouping(in: host.storage)
         } catch {
             host.logger.error("cannot read the stored turns of the actions of \(host.address): \(error)")
             throw .hostFailure(error)
@@ -97,8 +97,10 @@ final class ActionOutcomes {
     /// tombstone itself rejects a client's retry.
     func marksForTombstone(_ host: any PartHost) -> [TurnOperation] {
         // A failed read must not prevent the deletion of a damaged actor.
-        guard mayHaveStoredTurns, let items = try? host.storage.items(in: .actionTurn) else { return [] }
-        let calls: [StoredTurns] = StoredTurns.grouping(items).filter { host.isUnfinished($0.request) }
+        guard mayHaveStoredTurns, let requests = try? StoredTurns.grouping(in: host.storage) else {
+            return []
+        }
+        let calls: [StoredTurns] = requests.filter { host.isUnfinished($0.request) }
         return calls.flatMap { (try? mark($0, host)) ?? [] }
     }
 
@@ -122,12 +124,24 @@ struct StoredTurns {
     /// Groups the items of the space `actionTurn`, and skips those that name no request.
     static func grouping(_ items: [StoredItem]) -> [StoredTurns] {
         var groups: [StoredTurns] = []
-        for item in items {
-            guard let request = try? ActionTurn.request(inID: item.id) else { continue }
-            if groups.last?.request != request { groups.append(StoredTurns(of: request)) }
-            groups[groups.count - 1].add(item)
+        for item in items { add(item, to: &groups) }
+        return groups
+    }
+
+    /// Reads the items in batches, because each can have a result of several MiB.
+    static func grouping(in storage: any ActorStorage) throws -> [StoredTurns] {
+        var groups: [StoredTurns] = []
+        try storage.forEachItem(in: .actionTurn) { item in
+            add(item, to: &groups)
+            return .more
         }
         return groups
+    }
+
+    private static func add(_ item: StoredItem, to groups: inout [StoredTurns]) {
+        guard let request = try? ActionTurn.request(inID: item.id) else { return }
+        if groups.last?.request != request { groups.append(StoredTurns(of: request)) }
+        groups[groups.count - 1].add(item)
     }
 
     private mutating func add(_ item: StoredItem) {

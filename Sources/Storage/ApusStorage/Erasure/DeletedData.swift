@@ -34,11 +34,12 @@ package struct DeletedData {
     /// Returns whether `eraseRows` has any work.
     package func hasRows(_ eraseResponse: ResponseEraser) throws -> Bool {
         if try file.hasDetachedChunks() || file.detachedDatabase() != nil { return true }
-        return try Self.tombstones(in: file).contains { actor in
-            try file.items(of: actor, space: .deduplication).contains {
-                try eraseResponse($0.id, $0.body) != nil
-            }
+        var hasResponse: Bool = false
+        try Self.forEachResponseBatch(in: file) { _, items in
+            hasResponse = try items.contains { try eraseResponse($0.id, $0.body) != nil }
+            return !hasResponse
         }
+        return hasResponse
     }
 
     /// Overwrites the unused bytes, and returns whether the file has changed.
@@ -57,8 +58,8 @@ package struct DeletedData {
         try file.connection.execute("BEGIN")
         let update: Statement = try file.connection.statement(
             "UPDATE item SET body = ?4 WHERE actor = ?1 AND space = ?2 AND id = ?3")
-        for actor in try tombstones(in: file) {
-            for item in try file.items(of: actor, space: .deduplication) {
+        try forEachResponseBatch(in: file) { actor, items in
+            for item in items {
                 guard let erased = try eraseResponse(item.id, item.body) else { continue }
                 try update.bind(Int64(bitPattern: actor.rawValue), at: 1)
                 try update.bind(Int64(ItemSpace.deduplication.rawValue), at: 2)
@@ -66,10 +67,28 @@ package struct DeletedData {
                 try update.bind(copying: erased, at: 4)
                 try update.run()
             }
+            return true
         }
         try file.connection.execute("COMMIT")
         try file.checkpoint(emptying: true)
         return try file.fileBytes()
+    }
+
+    /// Passes the deduplication items of the tombstones to `visit` until it returns false. They are read in
+    /// batches, because the responses of one actor can exceed the memory of a node.
+    private static func forEachResponseBatch(
+        in file: StateFile, _ visit: (ActorID, [StoredItem]) throws -> Bool
+    ) throws {
+        for actor in try tombstones(in: file) {
+            var nextID: [UInt8]? = []
+            while let first = nextID {
+                let batch: ItemBatch = try file.mappingErrors { () throws(SQLiteError) in
+                    try file.itemBatch(from: first, limit: .max, of: actor, space: .deduplication)
+                }
+                guard try visit(actor, batch.items) else { return }
+                nextID = batch.nextID
+            }
+        }
     }
 
     private static func tombstones(in file: StateFile) throws(SQLiteError) -> [ActorID] {

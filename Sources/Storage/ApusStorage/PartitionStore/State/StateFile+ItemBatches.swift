@@ -7,7 +7,7 @@ extension StateFile {
             SELECT length(body) AS bytes FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 LIMIT ?4)
         """
 
-    fileprivate func itemBatch(
+    func itemBatch(
         from first: [UInt8], limit: Int, of actor: ActorID, space: ItemSpace
     ) throws(SQLiteError) -> ItemBatch {
         assert(space != .page && space != .blobChunk, "these spaces have their own tables")
