@@ -30,6 +30,7 @@ public struct Hoarder: DurableActor {
         let ping = Action<NoInput, Int> { turn in turn.state.text.utf8.count }
         let echo = Action<Amount, String> { _, amount in amount.text }
         let remind = Action<String, NoOutput> { _, _ in }
+        let reject = Action<String, NoOutput> { _, _ in throw ActorError("rejected", "never accepted") }
         let setState = Action<Amount, NoOutput> { turn, amount in turn.state.text = amount.text }
         let addEvents = Action<Amount, NoOutput> { turn, amount in
             for _ in 0..<amount.count { turn.broadcast(\.kept, amount.text) }
@@ -39,6 +40,9 @@ public struct Hoarder: DurableActor {
         }
         let addSchedules = Action<Amount, NoOutput> { turn, amount in
             for _ in 0..<amount.count { turn.schedule(after: .days(1)) { $0.remind(amount.text) } }
+        }
+        let addUndelivered: Action<Amount, NoOutput> = Action { turn, amount in
+            for _ in 0..<amount.count { turn.call(\RogueRegistry.hoarder, "a") { $0.reject(amount.text) } }
         }
         let addValues = Action<Amount, NoOutput> { turn, amount in
             for _ in 0..<amount.count { turn.append(amount.text, to: Hoarder.log) }

@@ -12,9 +12,14 @@ extension ProcessTests {
         private final class CappedNode {
             private let fixture: ProcessFixture
             private let client: HTTPClient = HTTPClient()
+            private let mayWait: Bool
             private var watchdog: Task<Void, any Error>?
 
-            init(_ fixture: ProcessFixture) { self.fixture = fixture }
+            /// - Parameter mayWait: Whether to repeat a request that the node asks to send later.
+            init(_ fixture: ProcessFixture, mayWait: Bool = false) {
+                self.fixture = fixture
+                self.mayWait = mayWait
+            }
 
             deinit { watchdog?.cancel() }
 
@@ -49,6 +54,11 @@ extension ProcessTests {
                 let response: TestResponse = try await client.send(
                     method, "/v2/actors\(path)", body, key: key, port: try await fixture.port(),
                     within: .seconds(120))
+                // The outbox is full, or undelivered messages are being moved.
+                if response.status == 429, status != 429, mayWait {
+                    try await Task.sleep(for: .milliseconds(100))
+                    return try await send(method, path, body, key: key, expecting: status)
+                }
                 try #require(response.status == status, "\(method) \(path): \(response.text.prefix(300))")
                 return response.json
             }
@@ -106,6 +116,10 @@ extension ProcessTests {
             Filling(
                 action: "addValues", callCount: 5, valuesPerCall: 10, valueBytes: 250_000,
                 exportedType: "streamEvent", exportedCounts: 1...49),
+            // Undelivered messages have no limit. The last ones may still be in the outbox.
+            Filling(
+                action: "addUndelivered", callCount: 60, valuesPerCall: 1, valueBytes: 1_000_000,
+                exportedType: "undelivered", exportedCounts: 40...60),
             // The responses to requests with idempotency keys have no limit, and are not exported.
             Filling(
                 action: "echo", callCount: 50, valuesPerCall: 1, valueBytes: 4_000_000, exportedType: "event",
@@ -115,7 +129,7 @@ extension ProcessTests {
         @Test("An actor with a full collection is woken, listed, exported and deleted", arguments: fillings)
         func fullCollectionFits(filling: Filling) async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
-                let node = CappedNode(fixture)
+                let node = CappedNode(fixture, mayWait: filling.exportedType == "undelivered")
                 try await node.restart(mebibytes: 256)
                 for call in 0..<filling.callCount {
                     try await node.send(
