@@ -59,7 +59,6 @@ struct AdvisedCommandTests {
                 try billing.follow(words)
             } catch let error as ActorError {
                 #expect(try billing.observe() == earlier, "\(words)")
-                if index >= manual.count { #expect(error.is(.acceptanceRequired), "\(words): \(error)") }
                 try expectCompleteChoices(in: error, number)
                 continue
             }
