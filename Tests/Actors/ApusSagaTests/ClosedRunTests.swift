@@ -260,6 +260,7 @@ struct ClosedRunTests {
         let plan: String = try shop.send(restarts ? .restart(input: nil) : .cancel(rollback: false), .preview)
         #expect(plan.contains(#"cancelled and rolled back, unless they have completed: "pay""#))
         #expect(!plan.contains("not rolled back"))
+        #expect(try shop.isRefused(.cancel(rollback: nil)) == isInSaga)
     }
 
     @Test("W167: cancelling a failed run closes its problem, until the run fails again")

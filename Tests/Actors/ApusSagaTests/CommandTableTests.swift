@@ -73,8 +73,11 @@ struct CommandTableTests {
             default: .recover
             }
         if rollsBack, command != .cancel(rollback: true) { options.insert(.rollback) }
-        let preview: String? =
+        if line.hasPrefix("restart") || line.hasPrefix("rewind") { options.insert(.redeliverMessages) }
+        let detail: String? =
             command == .recover ? "" : try billing.sendIfAllowed(command, options.union(.preview))
+        // The node of the test adds the names that the preview asks for.
+        let preview: String? = detail?.components(separatedBy: "; needs --repeat ").first
         guard let response = try billing.sendIfAllowed(command, options) else { return nil }
         if command != .recover {
             #expect(preview?.drop { $0 != ";" } == response.drop { $0 != ";" }, "\(line)")

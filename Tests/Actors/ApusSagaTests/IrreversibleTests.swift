@@ -133,6 +133,7 @@ struct IrreversibleTests {
                 #expect(error?.message.contains("may have taken effect") == true)
             }
         }
+        billing.node.confirmsPlans = false
         #expect(throws: ActorError.self) { try billing.node.perform(.destroy, on: Billing.payer) }
         try billing.node.run(for: .seconds(2))
         #expect(try billing.entry("all/destroy/destroy")?["status"]?.string == "failed")

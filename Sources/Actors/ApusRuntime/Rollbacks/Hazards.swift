@@ -93,7 +93,7 @@ extension Hazards {
         add(PlanText.repeatedEffectsTitle, plan.repeatedEffects.filter { !owed.contains($0) })
         add(PlanText.repeatedLoopsTitle, plan.repeatedLoops)
         add(PlanText.restartedChildrenTitle, plan.restartedChildren)
-        add(PlanText.unreversedTitle, plan.discardedRollbacks)
+        for (title, paths) in Self.discardedRollbacks(of: plan) { add(title, paths) }
     }
 
     /// Adds the hazards of every command that continues or repeats a workflow.
@@ -114,6 +114,18 @@ extension Hazards {
 
     /// Adds the operations that a cancellation or a deletion leaves in effect without listing them as owed.
     mutating func addDiscardedRollbacks(of plan: RunPlan) {
-        add(PlanText.clause(PlanText.unreversedTitle, plan.discardedRollbacks), needing: \.noRollback)
+        for (title, paths) in Self.discardedRollbacks(of: plan) {
+            add(PlanText.clause(title, paths), needing: \.noRollback)
+        }
+    }
+
+    /// A child that ends with the run reverses its own work, unless it has completed.
+    private static func discardedRollbacks(of plan: RunPlan) -> KeyValuePairs<String, [HistoryPath]> {
+        let cancelled = Set(plan.cancelledChildren)
+        return [
+            PlanText.unreversedTitle: plan.discardedRollbacks.filter { !cancelled.contains($0) },
+            "these child runs keep their work if they have completed": plan.discardedRollbacks.filter(
+                cancelled.contains),
+        ]
     }
 }

@@ -103,7 +103,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func command(_ perform: (RunCommands) throws -> RunCommandResult) rethrows -> String {
         var outcome = ""
         let request = RunCommands.Request(
-            steering: Steering(.resume, by: "ada"), claimActor: { _ in },
+            steering: Steering(.resume, by: "ada").with(options: [], repeating: ["*"]), claimActor: { _ in },
             recordCommand: { detail in RunChange { outcome = detail } })
         if case .unchanged(let reason) = try perform(run.commands(request)) { return reason }
         run.settle()
