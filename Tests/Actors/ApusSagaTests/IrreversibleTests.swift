@@ -136,7 +136,7 @@ struct IrreversibleTests {
         billing.node.confirmsPlans = false
         #expect(throws: ActorError.self) { try billing.node.perform(.destroy, on: Billing.payer) }
         try billing.node.run(for: .seconds(2))
-        #expect(try billing.entry("all/destroy/destroy")?["status"]?.string == "failed")
+        #expect(try billing.entry("all/1/destroy")?["status"]?.string == "failed")
     }
 
     @Test("A commit that throws stalls the run, and the earlier work stays")

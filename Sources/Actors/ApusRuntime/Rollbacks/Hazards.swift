@@ -51,9 +51,14 @@ struct Hazards {
         guard !needs.isEmpty else { return .previewed(detail: detail, totals) }
         var totals: PlanTotals = totals
         totals.needs = needs
-        let listed = Set(detail.split(separator: "; ").map(String.init))
-        let additions: [String] = clauses.filter { !listed.contains($0) } + ["needs \(needs.flags)"]
-        return .previewed(detail: detail + PlanText.joined(additions), totals)
+        let listed = Set(detail.split(separator: "; ").map { Self.title(of: String($0)) })
+        let unlisted: [String] = clauses.filter { !listed.contains(Self.title(of: $0)) }
+        return .previewed(detail: detail + PlanText.joined(unlisted + ["needs \(needs.flags)"]), totals)
+    }
+
+    /// Returns a clause without its operations, of which the request may have accepted some.
+    private static func title(of clause: String) -> String {
+        clause.firstRange(of: ": \"").map { String(clause[..<$0.lowerBound]) } ?? clause
     }
 
     /// Throws unless the request has accepted everything.
