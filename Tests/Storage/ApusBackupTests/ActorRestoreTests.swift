@@ -46,6 +46,9 @@ private struct Meter: DurableActor {
         }
         let planWait = Action<NoInput, NoOutput> { turn in turn.schedule(after: .zero) { $0.tickAndWait() } }
         let ticks = Query<Int> { $0.state.ticks }
+        let notify = Action<NoInput, NoOutput> { turn in
+            turn.send(2, to: \.unread, of: \RestoreKinds.ledger, "a")
+        }
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -96,9 +99,12 @@ final class ActorRestoreTests {
         _ = try await restore.apply(restore.savedImage().image, .data, from: "before", isUndo: true)
     }
 
+    private var commandWords: [String] {
+        ["\(address)", "--yes", "--node", "\(restore.node.location)", "--from", restore.folder.path]
+    }
+
     private func runCommand(_ options: String...) async throws {
-        let location: [String] = ["--node", "\(restore.node.location)", "--from", restore.folder.path]
-        try await ActorsCommand.Restore.parse(["\(address)", "--yes"] + location + options).run()
+        try await ActorsCommand.Restore.parse(commandWords + options).run()
     }
 
     @discardableResult
@@ -193,7 +199,10 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         let image = try await backUp()
         try await performRequest(.destroy)
-        let refusal = await #expect(throws: OperatorFailure.self) { try await self.runCommand() }
+        let command = try ActorsCommand.Restore.parse(commandWords)
+        let refusal = await #expect(throws: OperatorFailure.self) {
+            try await command.run(on: NodeConnection(self.restore.node.location))
+        }
         let advice: String = try #require(refusal).description
         #expect(advice.contains("--node \(restore.node.location) --yes --repeat '*'"))
         var unaccepted = restore
@@ -229,7 +238,15 @@ final class ActorRestoreTests {
         var broken = image
         broken.items.append(.init(.history, id: [], body: []))
         await #expect(throws: OperatorFailure.self) { try await self.apply(broken) }
-        try await performRequest(.send(queue: "unread", body: Payload("2")))
+        // Only another actor can send a message to a parked one.
+        let meter = try #require(ActorAddress(path: "meter/a"))
+        _ = try await node.host.perform(
+            ActorRequest(target: meter, operation: .action("notify", input: .null)))
+        let hasArrived: Bool = try await eventually {
+            guard case .document(let description) = try await performRequest(.describe) else { return false }
+            return description["queues"]?["unread"] != nil
+        }
+        #expect(hasArrived)
         #expect(try await restore.scope(for: image) == .whole)
         try await apply(image)
         #expect(try await addLedgerEntry() == name)
@@ -256,8 +273,10 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         let image = try await backUp()
         try await addLedgerEntry()
-        func refusal(_ command: Steering.Command) async -> String? {
-            do { try await performRequest(.steer(Steering(command))) } catch {
+        func refusal(_ command: Steering.Command, repeats: [String] = []) async -> String? {
+            var steering = Steering(command)
+            steering.repeats = repeats
+            do { try await performRequest(.steer(steering)) } catch {
                 return (error as? ActorError)?.code
             }
             return nil
@@ -266,9 +285,8 @@ final class ActorRestoreTests {
         #expect(await refusal(.restore(piece: pieces[0], source: "a")) == "not_restorable")
         #expect(await refusal(.park(reason: "")) == nil)
         #expect(await refusal(.restore(piece: "data:AQE=", source: "a")) == "not_restorable")
-        #expect(
-            await refusal(.restore(piece: image.chunks[0].piece(for: .whole), source: "a"))
-                == "not_restorable")
+        let whole: String = image.chunks[0].piece(for: .whole)
+        #expect(await refusal(.restore(piece: whole, source: "a"), repeats: ["*"]) == "not_restorable")
         #expect(await refusal(.restore(piece: pieces[0], source: "a")) == nil)
         try await node.stop()
         node = try await Self.start(scratchDirectory)

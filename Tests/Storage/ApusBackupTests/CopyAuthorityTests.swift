@@ -45,7 +45,9 @@ final class CopyAuthorityTests {
 
     /// Returns the commands that write a directory from the backup folder or the data directory.
     private func commands(restoring folder: String, recovering directory: String) -> [[String]] {
-        [["backup", "restore", folder], ["salvage", directory], ["cluster", "recover", directory]]
+        // Without a partition map, a recovery cannot prove that a single node's data is complete.
+        let recovery: [String] = ["cluster", "recover", directory, "--accept-data-loss"]
+        return [["backup", "restore", folder], ["salvage", directory], recovery]
     }
 
     private func isOnHold(_ directory: String) throws -> Bool {
