@@ -92,7 +92,6 @@ struct SubAgentAccessTests {
         _ = try await ada.client.assistant("ada").prompt("Buy")
         try await node.settle()
         try await node.advance(by: .minutes(1))
-        withExtendedLifetime(ada) {}
         return node
     }
 
@@ -142,7 +141,6 @@ struct SubAgentAccessTests {
         try await node.settle()
         #expect(try await node.client.buyer.count() == 1)
         #expect(try await node.client.buyer("bo").transcript(nil).map(\.answer.id) == [task])
-        withExtendedLifetime(ada) {}
     }
 
     @Test("The schema and the MCP tools omit a sub-agent's prompts")
@@ -176,7 +174,6 @@ struct SubAgentAccessTests {
         }
         try await node.settle()
         #expect(effects.count("buy") == 1)
-        withExtendedLifetime((ada, max)) {}
     }
 
     @Test("A user whom the sub-agent's mayDecide allows approves a task of `generate`")
@@ -191,7 +188,6 @@ struct SubAgentAccessTests {
         try await max.client.guarded("bo").approve(direct)
         #expect(try await node.client.planner("p").awaitRun() == "Done.")
         #expect(effects.count("buy") == 1)
-        withExtendedLifetime((ada, max)) {}
     }
 
     @Test("A user gains nothing from an actor that she prompted before its kind became a sub-agent")
@@ -209,6 +205,5 @@ struct SubAgentAccessTests {
         // The second prompt was still in the queue, and is rejected.
         #expect(try await buyer.transcript(nil).map(\.answer.status) == [.completed])
         #expect(effects.count("buy") == 0)
-        withExtendedLifetime(ada) {}
     }
 }

@@ -33,8 +33,8 @@ struct InternalAccessTests {
         let node = try await TestNode(Office())
         let budget = node.client.budget("b")
         try await budget.create()
-        let error = await #expect(throws: ClientError.self) { try await budget.send(1, to: \.approvals) }
-        #expect("\(error as Any)".contains("is internal"))
+        let error = await #expect(throws: ActorError.self) { try await budget.send(1, to: \.approvals) }
+        #expect(error?.is(.forbidden) == true && error?.message.contains("is internal") == true)
         try await node.client.budget("a").approve(7)
         try await node.settle()
         #expect(try await budget.snapshot().state.total == 7)
@@ -48,10 +48,13 @@ struct InternalAccessTests {
             let call = InternalCall(action: "correct", input: Payload("5"), reason: reason)
             return try await node.client.connection.call(address, "apus:call-internal", call.document)
         }
-        await #expect(throws: ClientError.self) { try await call(reason: "ticket 812") }
+        let absent = await #expect(throws: ClientError.self) { try await call(reason: "ticket 812") }
+        #expect(absent?.description.contains("actor.not_found") == true)
         try await node.client.budget("a").create()
-        await #expect(throws: ClientError.self) { try await call(reason: " ") }
-        await #expect(throws: ClientError.self) { try await node.client.budget("a").correct(5) }
+        let unexplained = await #expect(throws: ClientError.self) { try await call(reason: " ") }
+        #expect(unexplained?.description.contains("actor.validation_error") == true)
+        let ordinary = await #expect(throws: ActorError.self) { try await node.client.budget("a").correct(5) }
+        #expect(ordinary?.is(.forbidden) == true)
         #expect(try await call(reason: "ticket 812").integer == 5)
     }
 }

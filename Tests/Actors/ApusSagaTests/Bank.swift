@@ -147,12 +147,17 @@ extension Billing {
     /// The amount that the wallet has lost.
     var debited: Int { get throws { -(try state("credit") ?? 0) } }
 
+    var entries: [Payload] {
+        get throws {
+            guard case .document(let history) = try node.perform(.history, on: Self.payer) else { return [] }
+            return history["entries"]?.elements ?? []
+        }
+    }
+
     /// The paths and inputs of the steps that are in doubt.
     var doubtfulTransfers: [(path: String, cents: Int)] {
         get throws {
-            guard case .document(let history) = try node.perform(.history, on: Self.payer) else { return [] }
-            let entries: [Payload] = history["entries"]?.elements ?? []
-            return entries.filter { $0["status"]?.string == "inDoubt" }.map {
+            try entries.filter { $0["status"]?.string == "inDoubt" }.map {
                 ($0["path"]?.string ?? "", Int($0["input"]?.integer ?? 0))
             }
         }

@@ -134,7 +134,10 @@ struct IrreversibleTests {
             }
         }
         billing.node.confirmsPlans = false
-        #expect(throws: ActorError.self) { try billing.node.perform(.destroy, on: Billing.payer) }
+        let refusal = #expect(throws: ActorError.self) {
+            try billing.node.perform(.destroy, on: Billing.payer)
+        }
+        #expect(refusal?.message.contains("may have taken effect") == true)
         try billing.node.run(for: .seconds(2))
         #expect(try billing.entry("all/1/destroy")?["status"]?.string == "failed")
     }

@@ -7,8 +7,18 @@ import ApusRuntime
 
 /// Random payouts in one kind of scope, with the bank's faults and the events that disturb them.
 struct PayoutSaga {
-    enum Form: CaseIterable { case sequence, attempts, consumer, join, failFast, stoppable, stoppableJoin }
-    enum Event: CaseIterable { case wait, cancel, pause, stop, retry, outage, lateRequests, responses }
+    enum Form: CaseIterable {
+        case sequence, attempts, loop, consumer, join, failFast, stoppable, stoppableJoin
+        /// Each debit precedes the scope that a stop ends.
+        case stoppableTransfers
+    }
+
+    enum Event: CaseIterable {
+        case wait, stop, outage, lateRequests, responses
+        case cancel, pause, retry, park
+        /// The operator lets these commands use messages again, but accepts no repeated effect.
+        case restart, rewindToDebit, rewindToTransfer, recover, skip, redeliver
+    }
 
     /// Each digit of the wallet belongs to one payout.
     static let amounts: [Int] = [1, 10, 100]
@@ -29,10 +39,10 @@ struct PayoutSaga {
         looksUp = choose([true, true, false])
         isLimited = choose([true, false, false])
         failingLookUps = choose([0, 0, 2])
-        events = (0..<4).map { _ in choose(Event.allCases + [.cancel, .stop]) }
+        events = (0..<6).map { _ in choose(Event.allCases + [.wait, .cancel, .stop]) }
         for cents in Self.amounts {
-            let faults: [Bank.Behavior] = (0..<choose([0, 1, 2, 3])).map { _ in choose(Bank.Behavior.allCases)
-            }
+            let faultCount: Int = choose([0, 1, 2, 3])
+            let faults: [Bank.Behavior] = (0..<faultCount).map { _ in choose(Bank.Behavior.allCases) }
             behaviors[cents] = faults + [choose([.accepts, .accepts, .rejects])]
         }
     }
@@ -44,6 +54,12 @@ struct PayoutSaga {
                 try await workflow.consume("orders", from: \.orders) { scope, order in
                     try await payOut(Int(order.body) ?? 0, at: bank, in: &scope)
                 }
+            case .loop:
+                try await workflow.loop("payouts", state: 0, rollback: true) { scope, index in
+                    try await payOut(Self.amounts[index], at: bank, in: &scope)
+                    index += 1
+                    return index < Self.amounts.count ? .again : .done
+                }
             case .stoppable, .stoppableJoin:
                 _ = try await workflow.run("day", until: \.never) { try await payAll(at: bank, in: &$0) }
             default: try await payAll(at: bank, in: &workflow)
@@ -52,7 +68,7 @@ struct PayoutSaga {
     }
 
     private func payAll(at bank: Bank, in workflow: inout Workflow<Payer>) async throws {
-        guard [.sequence, .attempts, .stoppable].contains(form) else {
+        guard [.sequence, .attempts, .stoppable, .stoppableTransfers].contains(form) else {
             _ = try await workflow.forEach("all", over: Self.amounts, failFast: form == .failFast) {
                 try await payOut($1, at: bank, in: &$0)
             }
@@ -68,7 +84,15 @@ struct PayoutSaga {
 
     private func payOut(_ cents: Int, at bank: Bank, in workflow: inout Workflow<Payer>) async throws {
         let limit: StepLimit? = isLimited ? .concurrency("bank", 1) : nil
-        try await workflow.payOut(cents, at: bank, retry: retry, looksUp: looksUp, limit: limit)
+        guard form == .stoppableTransfers else {
+            try await workflow.payOut(cents, at: bank, retry: retry, looksUp: looksUp, limit: limit)
+            return
+        }
+        try await workflow.debit(cents)
+        let outcome = try await workflow.run("transfer", until: \.never) {
+            try await $0.transfer(cents, at: bank, retry: retry, looksUp: looksUp, limit: limit)
+        }
+        if case .stopped = outcome { throw Unretryable("the payout was stopped") }
     }
 }
 
@@ -79,6 +103,8 @@ final class PayoutTrial {
     private let saga: PayoutSaga
     private let bank: Bank
     private let billing: Billing
+    /// Whether no later command has taken the place of a cancellation.
+    private var isCancelled: Bool = false
     private(set) var violations: [String] = []
 
     var recordCount: Int { billing.node.store.recordCount }
@@ -95,6 +121,7 @@ final class PayoutTrial {
                 _ = try await workflow.next("begin", from: \.retried)
                 try await script(&workflow, service)
             }, queue: "retried")
+        billing.node.confirmsPlans = false
         for cents in PayoutSaga.amounts {
             try billing.node.send("\"\(cents)\"", to: "orders", of: Billing.payer)
         }
@@ -124,15 +151,17 @@ final class PayoutTrial {
     private func perform(_ event: PayoutSaga.Event) throws {
         switch event {
         case .wait: try billing.node.run(for: .milliseconds(300))
-        case .cancel: if try !hasEnded { try billing.send(.cancel(rollback: true)) }
-        case .pause:
-            do {
-                try billing.send(.pause(reason: ""))
-            } catch let error as ActorError where error.is(.notPausable) {
-                // A single attempt is running.
-            }
+        case .cancel: if try !hasEnded, try give(.cancel(rollback: true)) { isCancelled = true }
+        case .pause: try give(.pause(reason: ""))
         case .stop: try billing.node.submit(Self.stop, to: Billing.payer)
         case .retry: try billing.send(.retryNow)
+        case .park: if try give(.park(reason: "")) { try billing.send(.release) }
+        case .restart: try restart()
+        case .rewindToDebit: try rewind(to: "debit")
+        case .rewindToTransfer: try rewind(to: "pay")
+        case .recover: if try hasEnded, try give(.recover) { isCancelled = false }
+        case .skip: try give(.skipMessage(nil, queue: nil))
+        case .redeliver: try give(.redeliver(queue: "orders:failed", message: nil, to: nil, body: nil))
         case .outage:
             // No request is under way for a whole day.
             bank.deliverLateRequests()
@@ -142,6 +171,37 @@ final class PayoutTrial {
         case .responses: bank.respond()
         }
         try billing.node.run()
+    }
+
+    /// Returns whether the command has changed the run.
+    @discardableResult
+    private func give(_ command: ActorCommand, _ options: Steering.Options = []) throws -> Bool {
+        let steering = Steering(performing: command, options: options).with(options: [], reason: "by hand")
+        do {
+            guard case .output(let json) = try billing.node.perform(.steer(steering), on: Billing.payer)
+            else { return false }
+            return SteeringOutcome(json)?.changed == true
+        } catch let error as ActorError
+            where error.is(.acceptanceRequired) || error.is(.notRecoverable) || error.is(.runEnded)
+            || error.is(.notPausable) || error.code == "validation_error"
+        {
+            return false
+        }
+    }
+
+    private func restart() throws {
+        guard try give(.restart(input: nil), [.rollback, .redeliverMessages]) else { return }
+        isCancelled = false
+        // The new run waits for two messages before its payouts.
+        for _ in 0..<2 { try billing.node.send(#""begin""#, to: "retried", of: Billing.payer) }
+    }
+
+    private func rewind(to name: String) throws {
+        let paths: [String] = try billing.entries.compactMap { $0["path"]?.string }
+        guard let path = paths.last(where: { $0.hasSuffix("/" + name) }),
+            try give(.rewind(to: path, isPreview: false), [.rollback, .redeliverMessages])
+        else { return }
+        isCancelled = false
     }
 
     private static let stop: ActorRequest.Operation = .send(
@@ -175,9 +235,7 @@ final class PayoutTrial {
         if paid != debited || paid != committed {
             violations.append("\(paid) is paid, \(debited) debited and \(committed ?? 0) committed")
         }
-        let isIdle: Bool =
-            try saga.form == .consumer && !saga.events.contains(.cancel)
-            && billing.status == "waiting"
+        let isIdle: Bool = try saga.form == .consumer && !isCancelled && billing.status == "waiting"
         if try !hasEnded && !isIdle {
             violations.append(
                 "the run has not ended: \(try billing.node.json("run", "detail", of: Billing.payer) ?? "")")

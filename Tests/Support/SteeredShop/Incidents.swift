@@ -5,6 +5,8 @@ import Logging
 struct Incidents: Registry {
     let newsletter: Newsletter = Newsletter()
     let booking: HotelBooking = HotelBooking()
+    let payout: LostPayout = LostPayout()
+    let cashbook: Cashbook = Cashbook()
 }
 
 /// Retries an address without an `@` indefinitely, and traps on an empty one.
@@ -38,4 +40,28 @@ struct HotelBooking: DurableActor {
         }
         return try await workflow.step("confirm") { () -> Int in throw RetryAfter(.hours(1), "no response") }
     }
+}
+
+/// A payout whose transfer gets no response, and which the bank does not list.
+struct LostPayout: DurableActor {
+    struct State: DurableState { var cents: Int = 1_000 }
+    private struct ConnectionReset: Error {}
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> String {
+        try await workflow.turn("debit", { $0.state.cents -= 300 }, rollback: { $0.state.cents += 300 })
+        return try await workflow.irreversible("pay", input: 300, retry: .never) { (_, _) -> String in
+            throw ConnectionReset()
+        } lookUp: { _, _ in
+            nil
+        }
+    }
+}
+
+/// A kind with a declared schedule, whose action is internal.
+struct Cashbook: DurableActor {
+    struct State: DurableState { var closedAt: Timestamp? }
+    struct Actions: Declarations {
+        let close: Action<NoInput, NoOutput> = .init(access: .internal) { $0.state.closedAt = $0.scheduledAt }
+    }
+    struct Schedules: Declarations { let close: Cron = Cron("0 0 29 2 *") { $0.close() } }
 }

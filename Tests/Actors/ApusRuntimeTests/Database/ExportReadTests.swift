@@ -87,8 +87,11 @@ struct ExportReadTests {
         _ = try await harness.run(isHibernated ? .hibernatedAtEveryWait : .live) { node in
             try await node.execute("INSERT INTO entry VALUES ('one')")
             try await node.create("plain", "a")
-            _ = try await node.settle("plain", "a")
-            if isHibernated { try await node.waitForHibernation() }
+            try await node.waitFor("the sleep") { try await node.describe("plain", "a").status == "sleeping" }
+            if isHibernated {
+                try await node.waitForHibernation()
+                try await node.waitFor("hibernation") { try await !node.describe("plain", "a").isAwake }
+            }
             let state = ExportRows(
                 sql: "SELECT json_extract(state, '$.wakeCount'), text FROM Apus_Actor, entry")
             for _ in 0..<2 { #expect(try await node.read(state)["rows"]?.text == #"[[1,"one"]]"#) }

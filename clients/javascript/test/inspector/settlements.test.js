@@ -94,6 +94,34 @@ test("a step is failed, and its rejected refund is completed on the same page", 
   await page.close()
 })
 
+test("an irreversible step in doubt is shown, and is completed or failed", async () => {
+  for (const key of ["paid", "unpaid"]) await ask(urlOf(`payout/${key}`), "PUT")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/payout/paid?at=pay`)
+  await page.shows("irreversible step: in doubt")
+  await page.shows("Nothing before it is reversed")
+  await perform(page, "Complete step", { textarea: `"t-1"` })
+  await reaches("payout/paid", ({ run, state }) => run.output === "t-1" && state.cents === 700)
+  await page.evaluate(`location.hash = "#/actors/payout/unpaid?at=pay"`)
+  await page.shows("irreversible step: in doubt")
+  await perform(page, "Fail step")
+  await reaches("payout/unpaid", ({ run, state }) => run.status === "failed" && state.cents === 1_000)
+  assert.deepEqual(page.complaints, [])
+  await page.close()
+})
+
+test("a declared schedule fires for a missed time, and SQL reads the resulting state", async () => {
+  await ask(urlOf("cashbook/a"), "PUT")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/cashbook/a?view=state`)
+  await page.shows("declared by the kind")
+  await perform(page, "Run", { "[name=missedTime]": "2024-02-29T00:00Z" })
+  await reaches("cashbook/a", ({ state }) => state.closedAt?.startsWith("2024-02-29T00:00"))
+  await page.click(`.tabs a[href*="view=database"]`)
+  await page.press("apus_actor")
+  await page.shows(/key\s+state\s+status.*closedAt/s)
+  assert.deepEqual(page.complaints, [])
+  await page.close()
+})
+
 test("the CLI skips and corrects a message, and prints no escape character", async () => {
   await mail("cli", "\u001b[2Jada")
   await reaches("newsletter/cli", ({ run }) => run.status === "retrying")
@@ -126,4 +154,20 @@ test("the CLI completes and fails steps, and resolves a rejected refund", async 
   assert.match(apus("runs", "owed", "booking/b").stdout, /the card has expired.*retry 1 with/s)
   apus("runs", "resolve", "booking/b", "--all", "--reason", "bank transfer")
   await reaches("booking/b", ({ run }) => !run.owedRollbacks)
+})
+
+test("the CLI fires a missed time, calls an internal action, and merges the states of actors", async () => {
+  for (const key of ["cli,1", "cli,2"]) await ask(urlOf(`cashbook/${key}`), "PUT")
+  const missed = apus("schedules", "run", "cashbook/cli/1", "--name", "close", "--for", "2024-02-29T00:00Z")
+  assert.equal(missed.status, 0, missed.stderr)
+  await reaches("cashbook/cli,1", ({ state }) => state.closedAt)
+  const countClosed = () => apus("sql", "--kind", "cashbook", "--json",
+    "SELECT json_extract(key, '$[0]') AS tenant, json_extract(state, '$.closedAt') AS time FROM apus_actor",
+    "--merge", "SELECT count(*) AS books, count(time) AS closed FROM rows WHERE tenant = 'cli'").stdout
+  assert.deepEqual(JSON.parse(countClosed()), { books: 2, closed: 1 })
+  const call = ["actors", "call", "cashbook/cli/1", "--action", "close"]
+  assert.equal(apus(...call).status, 1)
+  assert.equal(apus(...call, "--internal", "--reason", "ticket 812").status, 0)
+  assert.deepEqual(JSON.parse(countClosed()), { books: 2, closed: 0 })
+  assert.match(apus("audit").stdout, /call-internal close.*reason: ticket 812/s)
 })
