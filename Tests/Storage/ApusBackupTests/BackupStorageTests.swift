@@ -114,7 +114,7 @@ final class BackupStorageTests {
     @Test("A backup stores only changed pages, and every backup restores", arguments: storages)
     func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")
-        let writer = try await withNode { node, client in
+        let newest: BackupRun.Outcome = try await withNode { node, client in
             try await fill(client)
             let first = try await BackupRun(from: node, to: folder, rate: nil).run()
             try await rename(first.name, to: "2001-01-01T00-00-00Z", in: folder)
@@ -127,11 +127,13 @@ final class BackupStorageTests {
             #expect(try await client.archivist("a").count() == 1)
             try await runCommand(restore + ["--node", "\(node.location)", "--undo"])
             #expect(try await client.archivist("a").count() == 2)
-            return first.writer
+            return second
         }
         try await runCommand(["backup", "list", url] + options)
         #expect(try await restoredCount([url, "--at", "2001-01-01"] + options) == 1)
-        try await BackupRetention(in: folder, of: writer).prune(toNewest: 1)
+        var retention = BackupRetention(in: folder, of: newest.writer)
+        retention.ownership = BackupOwnership(writer: newest.writer, lineages: newest.lineages)
+        try await retention.prune(toNewest: 1)
         let names = try await folder.backupNames()
         try #require(names.count == 1)
         let listed = try await folder.manifest(names[0]).parts.flatMap(\.files)

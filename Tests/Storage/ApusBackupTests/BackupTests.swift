@@ -165,7 +165,9 @@ struct BackupTests {
         #expect(second.copiedBytes > 0 && second.copiedBytes < first.copiedBytes / 4)
         #expect(try await folder.backupNames() == [first.name, second.name])
         #expect(try await folder.backupName(at: first.name) == first.name)
-        try await BackupRetention(in: folder, of: second.writer).prune(toNewest: 1)
+        var retention = BackupRetention(in: folder, of: second.writer)
+        retention.ownership = BackupOwnership(writer: second.writer, lineages: second.lineages)
+        try await retention.prune(toNewest: 1)
         #expect(try await folder.backupNames() == [second.name])
         let manifest = try await folder.manifest(second.name)
         for part in manifest.parts { _ = try await folder.archive.load(part, into: scratchDirectory) }
