@@ -63,6 +63,12 @@ extension ProcessTests {
                 return response.json
             }
 
+            func countActors(matching filter: String) async throws -> Int? {
+                let response: TestResponse = try await client.send(
+                    .GET, "/actors?\(filter)", port: try await fixture.port(), within: .seconds(120))
+                return (response.json["actors"] as? [Any])?.count
+            }
+
             func run(of key: String) async throws -> [String: Any] {
                 try await send(.GET, "/hoarder/\(key)")["run"] as? [String: Any] ?? [:]
             }
@@ -137,7 +143,7 @@ extension ProcessTests {
                 }
                 try await node.restart(mebibytes: 256)
                 try await node.send(.POST, "/hoarder/a/actions/ping")
-                #expect(try await (node.send(.GET, "?kind=hoarder")["actors"] as? [Any])?.count == 1)
+                #expect(try await node.countActors(matching: "kind=hoarder") == 1)
                 #expect(
                     filling.exportedCounts.contains(
                         try await node.countExported(filling.exportedType, of: "a")))
@@ -163,7 +169,7 @@ extension ProcessTests {
                 try await node.restart(mebibytes: 128)
                 try await node.send(.POST, "/hoarder/a/actions/ping", expecting: 429)
                 try await node.send(.POST, "/hoarder/b/actions/ping")
-                #expect(try await (node.send(.GET, "?status=parked")["actors"] as? [Any])?.count == 1)
+                #expect(try await node.countActors(matching: "status=parked") == 1)
                 let sizes: [Int] = try await node.readPages("/hoarder/a/history?paged=true", of: "entries") {
                     ($0["value"] as? String)?.utf8.count
                 }
