@@ -44,6 +44,7 @@ import Testing
         var state = Self.authorizing()
         var actions = [state.nextRead(hasRoom: true)]
         state.awaitsAuth = false
+        while state.takeHeldFrame() != nil {}
         for hasRoom in [false, true, true] { actions.append(state.nextRead(hasRoom: hasRoom)) }
         #expect(actions == [.nothing, .pause, .read, .nothing])
     }
