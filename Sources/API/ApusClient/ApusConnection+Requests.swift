@@ -72,10 +72,27 @@ extension ApusConnection {
     /// Returns the run's history as a JSON object, without waking or creating the actor.
     public func history(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) -> Payload
     {
-        guard case .document(let document) = try await perform(actor, .history, timeout) else {
-            throw .unexpectedReply
+        do throws(ClientError) {
+            guard case .document(let document) = try await perform(actor, .history, timeout) else {
+                throw .unexpectedReply
+            }
+            return document
+        } catch {
+            guard case .actor(let cause) = error, cause.is(.tooLarge) else { throw error }
+            return try await pagedHistory(actor, timeout: timeout)
         }
-        return document
+    }
+
+    /// Reads a history that exceeds the limit of one response. The timeout applies to each page.
+    private func pagedHistory(_ actor: ActorAddress, timeout: Duration?) async throws(ClientError) -> Payload
+    {
+        var pages = HistoryPages()
+        var cursor: String?
+        repeat {
+            let read = ReadHistoryPage(.current, after: cursor)
+            cursor = pages.append(try await perform(.read(read), on: actor, timeout: timeout))
+        } while cursor != nil
+        return pages.document
     }
 
     /// Returns the recent schedule firings as a JSON object, without waking or creating the actor.

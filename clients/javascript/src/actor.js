@@ -126,7 +126,28 @@ export class Actor {
    * @returns {Promise<any[]>}
    */
   async history(limits) {
-    return (await this.#client.request(this.#address, { type: "history" }, limits)).document.entries
+    try {
+      return (await this.#client.request(this.#address, { type: "history" }, limits)).document.entries
+    } catch (error) {
+      if (/** @type {any} */ (error)?.code !== "too_large") throw error
+      return this.#pagedHistory(limits)
+    }
+  }
+
+  /**
+   * Reads a history that exceeds the limit of one response. The timeout applies to each page.
+   * @param {Limits} [limits]
+   * @returns {Promise<any[]>}
+   */
+  async #pagedHistory(limits) {
+    const entries = []
+    let after
+    do {
+      const page = await this.call("apus:history-page", { after }, limits)
+      entries.push(...page.entries ?? [])
+      after = page.next
+    } while (after)
+    return entries
   }
 
   /**

@@ -92,15 +92,26 @@ export class ActorPage extends View {
     this.update()
   }
 
+  /** Reads the previous run's history in pages, because one response has a size limit. */
+  async #readPreviousEntries() {
+    const path = `${requestPath(this)}/history?paged=true&run=previous`
+    let page = await ask(path)
+    const entries = page.entries ?? []
+    while (page.next) {
+      page = await ask(`${path}&after=${encodeURIComponent(page.next)}`)
+      entries.push(...page.entries ?? [])
+    }
+    return entries
+  }
+
   /** The tree that is shown: that of the run, or of the one before. */
   get tree() {
     if (this.#tree && this.#isRaw !== Boolean(this.query.raw)) this.#grow()
     if (!this.query.run) return this.#tree
     if (!this.#previous) {
       this.#previous = { isAsked: true }
-      const question = async () => ask(`${requestPath(this)}/history?run=previous`)
-      question().then(
-        ({ entries }) => {
+      this.#readPreviousEntries().then(
+        entries => {
           const { previous } = this.#sight.actor.run
           this.#previous.entries = entries
           this.#previous.tree = buildTree({ ...previous, since: previous?.endedAt }, entries)

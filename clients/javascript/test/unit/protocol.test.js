@@ -70,6 +70,29 @@ test("docs/reference/protocol.md: the client reads the answers and the map that 
   client.close()
 })
 
+test("a history that exceeds one response is read in pages", async () => {
+  const world = new TestWorld()
+  const client = world.client()
+  const history = client.actor("counter", "a").history()
+  await settle()
+  world.last.welcome()
+  const replies = [
+    { error: { group: "message", code: "too_large", message: "too large", metadata: {} } },
+    { document: { entries: [1, 2], next: "cursor" } },
+    { document: { entries: [3] } },
+  ]
+  const inputs = []
+  for (const reply of replies) {
+    await settle()
+    const [{ id, input }] = world.last.hear()
+    inputs.push(input)
+    world.last.say({ type: reply.error ? "error" : "reply", id, ...reply })
+  }
+  assert.deepEqual(await history, [1, 2, 3])
+  assert.deepEqual(inputs, [undefined, {}, { after: "cursor" }])
+  client.close()
+})
+
 test("what a node would close the connection over is refused before it is sent", async () => {
   const world = new TestWorld()
   const client = world.client()
