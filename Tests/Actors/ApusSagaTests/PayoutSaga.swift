@@ -16,7 +16,7 @@ struct PayoutSaga {
     enum Event: CaseIterable {
         case wait, stop, outage, lateRequests, responses
         case cancel, pause, retry, park
-        /// The operator lets these commands use messages again, but accepts no repeated effect.
+        /// The operator lets these commands use messages again, and repeat only unpaid transfers.
         case restart, rewindToDebit, rewindToTransfer, recover, skip, redeliver
     }
 
@@ -29,6 +29,8 @@ struct PayoutSaga {
     let isLimited: Bool
     let failingLookUps: Int
     let events: [Event]
+    /// The command that follows when no step is left to settle.
+    let repair: Event
     private(set) var behaviors: [Int: [Bank.Behavior]] = [:]
 
     init(seed: Int) {
@@ -40,6 +42,8 @@ struct PayoutSaga {
         isLimited = choose([true, false, false])
         failingLookUps = choose([0, 0, 2])
         events = (0..<6).map { _ in choose(Event.allCases + [.wait, .cancel, .stop]) }
+        repair =
+            form == .consumer ? .redeliver : choose([.restart, .rewindToDebit, .rewindToTransfer, .recover])
         for cents in Self.amounts {
             let faultCount: Int = choose([0, 1, 2, 3])
             let faults: [Bank.Behavior] = (0..<faultCount).map { _ in choose(Bank.Behavior.allCases) }
@@ -134,6 +138,13 @@ final class PayoutTrial {
             try perform(event)
             try checkPayments(after: "\(event)")
         }
+        try settle()
+        try perform(saga.repair)
+        try settle()
+        try checkEnd()
+    }
+
+    private func settle() throws {
         try billing.send(.resume)
         for _ in 0..<Self.roundsMax {
             try billing.node.run(for: .minutes(2))
@@ -141,7 +152,6 @@ final class PayoutTrial {
             let hasSettled: Bool = try settleDoubts()
             if try hasEnded || (!hasSettled && billing.status == "waiting") { break }
         }
-        try checkEnd()
     }
 
     private var hasEnded: Bool {
@@ -156,7 +166,8 @@ final class PayoutTrial {
         case .stop: try billing.node.submit(Self.stop, to: Billing.payer)
         case .retry: try billing.send(.retryNow)
         case .park: if try give(.park(reason: "")) { try billing.send(.release) }
-        case .restart: try restart()
+        case .restart:
+            if try give(.restart(input: nil), [.rollback, .redeliverMessages]) { isCancelled = false }
         case .rewindToDebit: try rewind(to: "debit")
         case .rewindToTransfer: try rewind(to: "pay")
         case .recover: if try hasEnded, try give(.recover) { isCancelled = false }
@@ -176,7 +187,8 @@ final class PayoutTrial {
     /// Returns whether the command has changed the run.
     @discardableResult
     private func give(_ command: ActorCommand, _ options: Steering.Options = []) throws -> Bool {
-        let steering = Steering(performing: command, options: options).with(options: [], reason: "by hand")
+        var steering = Steering(performing: command, options: options).with(options: [], reason: "by hand")
+        if command.acceptsRepeats { steering.repeats = try failedTransfers() }
         do {
             guard case .output(let json) = try billing.node.perform(.steer(steering), on: Billing.payer)
             else { return false }
@@ -189,11 +201,12 @@ final class PayoutTrial {
         }
     }
 
-    private func restart() throws {
-        guard try give(.restart(input: nil), [.rollback, .redeliverMessages]) else { return }
-        isCancelled = false
-        // The new run waits for two messages before its payouts.
-        for _ in 0..<2 { try billing.node.send(#""begin""#, to: "retried", of: Billing.payer) }
+    /// Returns the paths of the failed transfers.
+    private func failedTransfers() throws -> [String] {
+        let failed: [Payload] = try billing.entries.filter {
+            $0["irreversible"] != nil && $0["status"]?.string == "failed"
+        }
+        return failed.compactMap { $0["path"]?.string }
     }
 
     private func rewind(to name: String) throws {

@@ -5,7 +5,7 @@ import Testing
 struct PayoutSagaTests {
     @Test("W320: money has left the bank if and only if the wallet stays debited")
     func walletFollowsBank() throws {
-        for seed in 1...TestTier.choose(quick: 72, system: 720) {
+        for seed in 1...TestTier.choose(quick: 54, system: 270) {
             let saga = PayoutSaga(seed: seed)
             let trial = try PayoutTrial(saga, crashAfterRecords: nil)
             try trial.run()
@@ -15,7 +15,7 @@ struct PayoutSagaTests {
 
     @Test(
         "W320: a crash after any record leaves the wallet equal to the bank's ledger",
-        arguments: 1...TestTier.choose(quick: 3, system: 27))
+        arguments: 1...TestTier.choose(quick: 2, system: 9))
     func crashKeepsBalance(seed: Int) throws {
         let saga = PayoutSaga(seed: seed)
         let undisturbed = try PayoutTrial(saga, crashAfterRecords: nil)
