@@ -95,7 +95,8 @@ struct ChatDeletionTests {
     @Test("A78: a client's deletion stops a shared sub-agent, which never creates the chat again")
     func subAgentDoesNotRecreateChat() async throws {
         let node = try await startPurchases()
-        try await node.client.assistant("ada", "1").destroy()
+        await #expect(throws: ActorError.self) { try await node.client.assistant("ada", "1").destroy() }
+        try await node.client.assistant("ada", "1").destroy(options: .abandon)
         try await node.advance(by: .minutes(5))
         #expect(try await node.client.buyer("bo").transcript(nil).map(\.answer.status) == [.stopped])
         #expect(try await node.client.assistant.count() == 0)

@@ -148,7 +148,11 @@ final class SubAgentErasureTests {
                 _ = try await client.assistant("ada", "\(number)").prompt("ask cite buy this")
             }
             try await wait { ledger.count("pay") == 20 }
-            try await apus("actors", "delete", "--key", "ada/%", "--until-gone", "--yes")
+            await #expect(throws: ExitCode.self) {
+                try await apus("actors", "delete", "--key", "ada/%", "--yes")
+            }
+            #expect(try await counts(client) == [20, 20, 20])
+            try await apus("actors", "delete", "--key", "ada/%", "--until-gone", "--abandon", "--yes")
             #expect(try await counts(client) == [0, 0, 0])
             #expect(ledger.count("pay") == 20 && ledger.count("refund") == 0)
         }

@@ -66,12 +66,20 @@ struct PlanText {
         _ = Self.removeChatPaths(from: &outside.repeatedLoops)
         _ = Self.removeChatPaths(from: &outside.restartedChildren)
         _ = Self.removeChatPaths(from: &outside.discardedRollbacks)
+        // The transcript recognizes the prompt that the chat is answering when it returns.
+        let answering: [PlannedMessage] = plan.messages.filter { planned in
+            guard case .held(let next, _) = planned.place else { return false }
+            return Self.isInChat(next)
+        }
+        let numbers = Set(answering.map(\.message.number))
+        outside.usedMessages.removeAll { numbers.contains($0.number) }
         return outside
     }
 
+    private static func isInChat(_ path: HistoryPath) -> Bool { path.components.contains(.name("chat")) }
+
     /// Removes and returns the paths that belong to the loop of `Workflow.chat`.
     private static func removeChatPaths(from paths: inout [HistoryPath]) -> [HistoryPath] {
-        func isInChat(_ path: HistoryPath) -> Bool { path.components.contains(.name("chat")) }
         let removed: [HistoryPath] = paths.filter(isInChat)
         paths.removeAll(where: isInChat)
         return removed

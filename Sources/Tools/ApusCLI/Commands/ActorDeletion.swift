@@ -69,8 +69,10 @@ struct ActorDeletion: Sendable {
 
     /// Throws if a node would refuse one of the deletions (W300). The rollback of a run that survives can
     /// depend on any other target, and the run would react to the deletion of its children.
-    func requireAcceptance(for targets: [ActorSelection.Target]) async throws {
+    func requireAcceptance(for listed: [ActorSelection.Target], includingSubAgents: Bool) async throws {
         guard !isPreview, !options.isSuperset(of: [.noRollback, .abandon]) else { return }
+        let targets: [ActorSelection.Target] =
+            includingSubAgents ? try await addingSubAgents(to: listed) : listed
         var refused: [ActorAddress] = []
         var all = Acceptance()
         try await ActorBatches.forEach(of: targets.map(\.address)) { address in
@@ -89,6 +91,19 @@ struct ActorDeletion: Sendable {
             To roll unfinished runs back first, use `apus runs cancel --rollback` with the same filter.
             To accept the loss, repeat the command with \(all.flags).
             """)
+    }
+
+    private func addingSubAgents(to listed: [ActorSelection.Target]) async throws -> [ActorSelection.Target] {
+        var search = SubAgentErasure(for: self)
+        var known: Set<ActorAddress> = Set(listed.map(\.address))
+        var targets: [ActorSelection.Target] = listed
+        var generation: [ActorSelection.Target] = listed
+        while !generation.isEmpty {
+            let found: [ActorSelection.Target] = try await search.findSubAgents(of: generation).map(\.target)
+            generation = found.filter { known.insert($0.address).inserted }
+            targets += generation
+        }
+        return targets
     }
 
     private func missingOptions(toDelete address: ActorAddress) async throws(OperatorFailure) -> Acceptance {

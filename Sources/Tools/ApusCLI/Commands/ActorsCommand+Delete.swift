@@ -131,7 +131,7 @@ extension ActorsCommand {
         private func deleteInOrder(
             _ targets: [ActorSelection.Target], _ deletion: ActorDeletion, _ report: inout DeletionReport
         ) async throws -> ErasureReview? {
-            try await deletion.requireAcceptance(for: targets)
+            try await deletion.requireAcceptance(for: targets, includingSubAgents: isErasure)
             var ordered = OrderedDeletion(deletion, of: actors, including: arrivals)
             if try isErasure { ordered.subAgents = SubAgentErasure(for: deletion) }
             defer { ordered.subAgents?.warnOfOmissions(in: report) }

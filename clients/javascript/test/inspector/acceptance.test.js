@@ -1,9 +1,10 @@
 // Confirming a dialog accepts the work that its plan has shown, and nothing else does.
 import assert from "node:assert/strict"
 import { after, before, test } from "node:test"
-import { Client } from "../../src/index.js"
+import { createClient } from "../../src/index.js"
 import { Chromium } from "../support/chromium.js"
 import { Nodes, ask } from "../support/nodes.js"
+import { WebSocket } from "../support/sockets.js"
 import { until } from "../support/until.js"
 
 let nodes, browser
@@ -62,7 +63,7 @@ test("the client's deletion is refused without its option, and the dialog's is n
   const page = await openOrder("shown")
   await ask(urlOf("scripted"), "PUT")
   await reaches("scripted", "waiting")
-  const client = new Client(nodes.urls[0])
+  const client = createClient(nodes.urls[0], { WebSocket })
   await assert.rejects(client.actor("order", "scripted").destroy(), { code: "acceptance_required" })
   await client.actor("order", "scripted").destroy({ rollback: false })
   client.close()

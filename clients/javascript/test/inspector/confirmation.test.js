@@ -24,6 +24,7 @@ const readingActions =
 /** @param {any} frame @returns {boolean} */
 function isChange({ type, action, input }) {
   if (readingFrames.includes(type) || readingActions.includes(action)) return false
+  if (action === "apus:database:query") return input.write !== false
   return !input?.preview
 }
 

@@ -33,7 +33,7 @@ extension RunCommands {
         hazards.addRepetitions(of: repeated, abandons: repeatOptions.abandons)
         hazards.addContinuation(of: plan, run.shared.core.record)
         if !steering.options.contains(.redeliverMessages) {
-            hazards.add(PlanText(plan).usedMessages, needing: \.messages)
+            hazards.add(PlanText(repeated).usedMessages, needing: \.messages)
         }
         return hazards
     }
