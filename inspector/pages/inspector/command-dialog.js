@@ -234,7 +234,8 @@ function summary(name, answer) {
     call: () => `Result: ${brief(format(answer ?? null), 200)}`,
     delete: () => answer?.changed === false ? `No change: ${answer.detail}.` : "The actor was deleted.",
     create: () => answer ? "The actor was created." : "The actor already exists.",
-  }[name === "callInternal" ? "call" : name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
+  }[name === "callInternal" ? "call" : name]
+    ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
   return say()
 }
 

@@ -110,6 +110,10 @@ const sayings = {
       return say(`Waiting for a message in ${names} for ${ago}.`,
         `Send a message to continue the run.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])
     }
+    if (entries.some(entry => entry.status === "inDoubt")) {
+      const advice = "Find out whether the operation has taken effect, and then complete it or fail it."
+      return say(`Waiting for ${what}, for ${ago}.`, advice, ["cancel"], { to })
+    }
     const end = {
       response: `The run continues when that actor responds.${otherwise}`,
       queueSpace: "That actor's queue is full. The run continues when it has room.",

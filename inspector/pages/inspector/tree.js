@@ -160,7 +160,8 @@ function addCurrent(root, run) {
     return addOpen(root, { ...open, attemptStartedAt: since })
   }
   const operations = [...root.byPath.values()]
-  const isRecorded = operations.some(other => other.status === "waiting" && isCurrent(root, other))
+  const isRecorded = operations.some(other =>
+    ["waiting", "inDoubt"].includes(other.status) && isCurrent(root, other))
   if (status !== "waiting" || isRecorded) return
   // A sleep or retry in progress means that the run has branches, and the wait's branch is not known.
   const hasBranches = operations.some(other => isSuspended(other) && isCurrent(root, other))

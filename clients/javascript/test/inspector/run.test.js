@@ -295,7 +295,8 @@ test("the anchor of a graph is a visible operation, preferably the selected one"
   assert.match(anchorOf(graph, area, ["fan"]), /^fan\/b20[23]/)
 })
 
-test("an irreversible step is captioned as such", () => {
+test("an irreversible step in doubt is the operation for which its run waits", () => {
   const entries = history(`pay inDoubt step ${JSON.stringify({ irreversible: true })}`)
-  assert.equal(captionOf(buildTree(run("waiting"), entries).children[0]), "irreversible step")
+  const { children } = buildTree(run("waiting"), entries)
+  assert.deepEqual(children.map(step => [captionOf(step), step.status]), [["irreversible step", "inDoubt"]])
 })
