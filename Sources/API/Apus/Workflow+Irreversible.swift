@@ -30,7 +30,7 @@ extension Workflow {
     ///     expired key. Every error is retried.
     ///   - commit: A turn that is committed together with the result. If it throws, the run stalls.
     /// - Throws: ``StepFailure`` if every attempt was rejected or never sent, or if an operator fails the
-    ///   step.
+    ///   step while it is in doubt.
     @discardableResult
     public mutating func irreversible<Input: Codable & Sendable, Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,

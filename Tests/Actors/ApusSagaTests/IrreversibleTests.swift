@@ -71,6 +71,33 @@ struct IrreversibleTests {
         #expect(bank.state.payments == (command == "repeat" ? [Self.cents] : []))
     }
 
+    @Test(
+        "An operator's `fail` ends the attempts, and fails a step with an unknown outcome only from a doubt",
+        arguments: [Bank.Behavior.isSlow, .losesResponse, .losesRequest, .isUnreachable], [false, true])
+    func failingFindsOutFirst(behavior: Bank.Behavior, isPaused: Bool) throws {
+        let (billing, bank) = try payout([behavior])
+        if isPaused { try billing.send(.pause(reason: "")) }
+        try billing.settle(.failStep("pay"))
+        try billing.send(.resume)
+        try billing.node.run(for: .minutes(1))
+        #expect(bank.state.requestCount == 1)
+        #expect(try billing.debited == (behavior == .isUnreachable ? 0 : Self.cents))
+        let isInDoubt: Bool = behavior == .losesRequest || (isPaused && behavior != .isUnreachable)
+        try #require(try billing.doubtfulTransfers.isEmpty != isInDoubt)
+        guard behavior == .losesRequest else { return }
+        #expect(try billing.settle(.failStep("pay")).contains("the work before the step can be reversed"))
+        #expect(try billing.status == "failed" && billing.debited == 0)
+    }
+
+    @Test("An operator's `fail` puts a step in doubt whose lookup keeps failing")
+    func failingEndsLookUps() throws {
+        let (billing, bank) = try payout([.losesResponse], retry: .upTo(1))
+        bank.change { $0.failingLookUps = .max }
+        try billing.node.run(for: .minutes(1))
+        try billing.settle(.failStep("pay"))
+        #expect(try billing.doubtfulTransfers.map(\.path) == ["pay"] && billing.debited == Self.cents)
+    }
+
     @Test("A paused step that an operator completes makes the earlier work final")
     func pausedStepIsCompleted() throws {
         let (billing, _) = try payout([.losesResponse])

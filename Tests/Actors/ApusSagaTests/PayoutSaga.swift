@@ -15,7 +15,7 @@ struct PayoutSaga {
 
     enum Event: CaseIterable {
         case wait, stop, outage, lateRequests, responses
-        case cancel, pause, retry, park
+        case cancel, pause, retry, park, endRetries
         /// The operator lets these commands use messages again, and repeat only unpaid transfers.
         case restart, rewindToDebit, rewindToTransfer, recover, skip, redeliver
     }
@@ -41,7 +41,7 @@ struct PayoutSaga {
         looksUp = choose([true, true, false])
         isLimited = choose([true, false, false])
         failingLookUps = choose([0, 0, 2])
-        events = (0..<6).map { _ in choose(Event.allCases + [.wait, .cancel, .stop]) }
+        events = (0..<6).map { _ in choose(Event.allCases + [.wait, .cancel, .stop, .endRetries]) }
         repair =
             form == .consumer ? .redeliver : choose([.restart, .rewindToDebit, .rewindToTransfer, .recover])
         for cents in Self.amounts {
@@ -166,6 +166,8 @@ final class PayoutTrial {
         case .stop: try billing.node.submit(Self.stop, to: Billing.payer)
         case .retry: try billing.send(.retryNow)
         case .park: if try give(.park(reason: "")) { try billing.send(.release) }
+        // Only `settleDoubts` knows whether a step in doubt may fail.
+        case .endRetries: if try billing.doubtfulTransfers.isEmpty { try endRetries() }
         case .restart:
             if try give(.restart(input: nil), [.rollback, .redeliverMessages]) { isCancelled = false }
         case .rewindToDebit: try rewind(to: "debit")
@@ -207,6 +209,13 @@ final class PayoutTrial {
             $0["irreversible"] != nil && $0["status"]?.string == "failed"
         }
         return failed.compactMap { $0["path"]?.string }
+    }
+
+    private func endRetries() throws {
+        let open: Payload? = try billing.entries.first {
+            $0["irreversible"] != nil && ["running", "retrying"].contains($0["status"]?.string)
+        }
+        if let path = open?["path"]?.string { try give(.failStep(path)) }
     }
 
     private func rewind(to name: String) throws {

@@ -78,6 +78,11 @@ struct PausedStep {
         record(run.hooks.onFailure(of: .step("\(entry.path)"), failure), operations, detail: detail)
     }
 
+    func doubt(because reason: String, detail: String) {
+        let failure = FailureRecord(type: FailureRecord.inDoubt, message: reason)
+        record(RecordableTurn(), end(as: .inDoubt, failure: failure), detail: detail)
+    }
+
     private func commit(_ request: StepRequest, _ result: RecordedValue) throws -> RecordableTurn {
         guard let commit = request.commit else { return RecordableTurn() }
         let now: Timestamp = host.now

@@ -43,6 +43,8 @@ struct StepSettlement {
         case .call(let path): return try doubts.failCall(at: path)
         // Only the plan of `complete` selects a failed step.
         case .failed: throw ActorError.internalError
+        case .executing(let step) where mustFindOut(step.node): return endAttempts(of: step)
+        case .paused(let step) where mustFindOut(step.node): return try endAttempts(of: step)
         case .executing(let step):
             let detail: String = describe(plan, failing: step.node, describeRunningAttempt(of: step))
             if steering.isPreview { return .previewed(detail: detail, totals) }
@@ -78,7 +80,12 @@ struct StepSettlement {
             ? "; an attempt may have taken effect, so its outcome is unknown (idempotency key \(key))"
             : interruption
         let fate: String
-        if !plan.abandoned.isEmpty {
+        if shared.core.history.recordedOperation(at: node)?.isIrreversibleStep == true {
+            fate = """
+                ; this declares that the step has had no effect, so the workflow receives a StepFailure, and \
+                the work before the step can be reversed
+                """
+        } else if !plan.abandoned.isEmpty {
             fate = "; it is then owed"
         } else if !plan.awaited.isEmpty {
             fate = "; it is rolled back, and the workflow then receives a StepFailure"
@@ -92,6 +99,55 @@ struct StepSettlement {
         }
         let outcome: String = steering.isPreview ? "would fail" : "has failed"
         return "\(subject(node)) \(outcome)" + fate + doubt
+    }
+
+    // MARK: Ending the attempts of an irreversible step
+
+    /// An irreversible step that may have taken effect fails only from a doubt, so that a command which is
+    /// meant to end its retries cannot reverse the work before it (W320).
+    private func mustFindOut(_ node: WorkflowCore.Node) -> Bool {
+        let isInDoubt: Bool = shared.core.history.recordedOperation(at: node)?.isInDoubt == true
+        return !isInDoubt && UnsettledSteps.all(in: shared.core).contains(node)
+    }
+
+    private func endAttempts(of step: StepExecution) -> RunCommandResult {
+        let wasLookingUp: Bool = shared.core.steps[step.ticket]?.isLookingUp == true
+        let looksUp: Bool = step.request.finality == .withLookUp && !wasLookingUp
+        let detail: String = describeEndOfAttempts(of: step.node, looksUp: looksUp)
+        if steering.isPreview { return .previewed(detail: detail) }
+        stopAttempts(of: step, with: nil)
+        // The command shares a record with the step, so that a repeated request cannot fail it.
+        let change: RunChange = commands.request.recordCommand(detail)
+        host.addToCommit(change.operations)
+        if looksUp {
+            run.steps.irreversibles.findOut(step)
+        } else {
+            StepDoubts(context: run.steps.context).begin(step, because: reasonForDoubt)
+        }
+        host.record(RunChange(onCommit: change.onCommit))
+        return .recorded
+    }
+
+    private func endAttempts(of step: PausedStep) throws -> RunCommandResult {
+        let detail: String = describeEndOfAttempts(of: step.node, looksUp: false) + Self.pauseNote
+        if steering.isPreview { return .previewed(detail: detail) }
+        guard try step.declaration() != nil else { return repeatCommand() }
+        step.doubt(because: reasonForDoubt, detail: detail)
+        return .recorded
+    }
+
+    private var reasonForDoubt: String {
+        "an attempt may have taken effect, and the step was \(steering.describe("stopped"))"
+    }
+
+    private func describeEndOfAttempts(of node: WorkflowCore.Node, looksUp: Bool) -> String {
+        let verb: String = steering.isPreview ? "would make" : "makes"
+        let outlook: String =
+            looksUp ? "it calls `lookUp`, and is in doubt if that finds nothing" : "it is then in doubt"
+        return """
+            \(subject(node)) \(verb) no further attempt, but does not fail, because it is irreversible and \
+            may have taken effect; \(outlook); a step in doubt can be completed or failed
+            """
     }
 
     // MARK: Completing
