@@ -37,7 +37,7 @@ import Testing
     func actorKeyIsTyped() {
         let kinds = kinds(Profile<ActorKey>.self)
         #expect(TypeWarnings(kinds).messages == [])
-        #expect(TypeScriptText.render(kinds).contains("middle: string[]"))
+        #expect(TypeScriptText.render(kinds).contains("middle: Array<string>"))
         #expect(SwiftText.render(kinds).contains("lastProperty"))
     }
 
