@@ -46,7 +46,7 @@ struct RunSettlement {
     private var awaitsEvents: Bool {
         if !shared.core.waits.isEmpty || shared.catchUp != nil || !shared.conditions.isSettled { return true }
         if shared.core.record.rollbackRetryTime != nil || shared.core.record.isBeingDestroyed { return true }
-        if run.stopGate.isBlocking { return true }
+        if !shared.stopGate.blockedForks.isEmpty { return true }
         guard shared.core.runningAttemptCount > 0 else { return false }
         return shared.core.nextTimeout != nil || run.state.steps.attempts.deadline != .max
     }

@@ -10,7 +10,7 @@ struct StopGate {
 
     struct State {
         /// The forks whose work is blocked.
-        fileprivate var blockedForks: Set<Node> = []
+        fileprivate(set) var blockedForks: Set<Node> = []
         /// The tickets of the turns and calls that wait for their fork to be unblocked.
         fileprivate var waitingTickets: [RunCore.Ticket] = []
         /// The branch of each fork that waits for the stop message.

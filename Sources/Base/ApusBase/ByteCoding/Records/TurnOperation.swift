@@ -146,11 +146,14 @@ package struct TurnBody: Sendable {
     /// record's log position then becomes the actor's ID.
     package init(actor: ActorID?) { self.init(actor: actor, expecting: 256 - JournalRecord.headerBytes) }
 
+    /// An array is appended as one block, whereas a debug build appends a repeated element byte by byte.
+    private static let emptyHeader: [UInt8] = Array(repeating: 0, count: JournalRecord.headerBytes)
+
     /// Reserves `byteCount` bytes for the body. The record retains this memory until it is applied.
     package init(actor: ActorID?, expecting byteCount: Int) {
         writer = ByteWriter(capacity: JournalRecord.headerBytes + byteCount)
         // Reserve space for the record header, to avoid copying the body later.
-        writer.raw(repeatElement(0, count: JournalRecord.headerBytes))
+        writer.raw(Self.emptyHeader)
         writer.varint(actor?.rawValue ?? 0)
     }
 

@@ -459,7 +459,8 @@ struct StepRunner {
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
     func end(_ step: StepExecution, as state: StepState) -> HistoryEntry? {
         release(step, as: state)
-        let notesLimit: Bool = host.formatVersion.supports(.singleAttempts)
+        let notesLimit: Bool =
+            if case .failed = state { host.formatVersion.supports(.singleAttempts) } else { false }
         let entry = shared.core.end(step.ticket, as: state, notesLimit: notesLimit, at: host.now)
         recorder.publishPosition(at: step.node)
         return entry
