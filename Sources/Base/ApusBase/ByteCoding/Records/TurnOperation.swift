@@ -139,15 +139,14 @@ package struct TurnBody: Sendable {
 
     /// The maximum number of operations that a node writes into one record. Readers do not enforce the limit.
     package static let operationsMax = 1 << 20
+    /// An array is appended as one block, whereas a debug build appends a repeated element byte by byte.
+    private static let emptyHeader: [UInt8] = Array(repeating: 0, count: JournalRecord.headerBytes)
     private var writer: ByteWriter
     package private(set) var operationCount = 0
 
     /// Starts a record body for `actor`. Pass nil if the record creates an actor at an unused address. The
     /// record's log position then becomes the actor's ID.
     package init(actor: ActorID?) { self.init(actor: actor, expecting: 256 - JournalRecord.headerBytes) }
-
-    /// An array is appended as one block, whereas a debug build appends a repeated element byte by byte.
-    private static let emptyHeader: [UInt8] = Array(repeating: 0, count: JournalRecord.headerBytes)
 
     /// Reserves `byteCount` bytes for the body. The record retains this memory until it is applied.
     package init(actor: ActorID?, expecting byteCount: Int) {
