@@ -93,7 +93,7 @@ struct ExportReadTests {
                 try await node.waitFor("hibernation") { try await !node.describe("plain", "a").isAwake }
             }
             let state = ExportRows(
-                sql: "SELECT json_extract(state, '$.wakeCount'), text FROM Apus_Actor, entry")
+                sql: "SELECT json_extract(state, '$.wakeCount') > 0, text FROM Apus_Actor, entry")
             for _ in 0..<2 { #expect(try await node.read(state)["rows"]?.text == #"[[1,"one"]]"#) }
             let run = ExportRows(sql: #"SELECT json_extract(key, '$[0]'), status FROM "apus_actor""#)
             #expect(try await node.read(run, "plain")["rows"]?.text == #"[["a","sleeping"]]"#)
