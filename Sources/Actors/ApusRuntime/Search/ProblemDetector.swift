@@ -87,7 +87,8 @@ struct ProblemDetector {
 extension ActorStorage {
     /// Returns the reasons for which the actor has an attention item.
     func attentionReasons() throws -> Set<AttentionReason> {
-        let names: [String] = try items(in: .attention).map { String(decoding: $0.id, as: UTF8.self) }
+        let stored: [StoredItem] = try items(from: [], limit: .max, in: .attention)
+        let names: [String] = stored.map { String(decoding: $0.id, as: UTF8.self) }
         return Set(names.compactMap(AttentionReason.init(rawValue:)))
     }
 }
