@@ -11,7 +11,7 @@ package struct DeployCheck: Codable, Sendable {
         package var kind: String
         package var reason: String
         package var count: Int
-        /// The addresses of the first affected actors.
+        /// The addresses of the first affected actors in alphabetical order.
         package var examples: [String]
     }
 
@@ -83,9 +83,9 @@ package struct DeployCheck: Codable, Sendable {
                 continue
             }
             problems[index].count += 1
-            if problems[index].count <= Self.examplesMax {
-                problems[index].examples.append(actor.description)
-            }
+            // The order of the partitions differs among deployments.
+            let examples: [String] = problems[index].examples + [actor.description]
+            problems[index].examples = Array(examples.sorted().prefix(Self.examplesMax))
         }
     }
 }
