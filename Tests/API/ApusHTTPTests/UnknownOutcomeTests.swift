@@ -96,7 +96,7 @@ struct UnknownOutcomeTests {
 
     /// The search responds with 200 if it finds the payment, and otherwise with 204.
     @Test(
-        "An irreversible step fails only after a rejection, and otherwise looks its request up without the key",
+        "An irreversible step fails only after a rejection, and otherwise looks up its request without a key",
         arguments: [
             ([402], "failed"), ([Bank.reshaped, 200], "completed"), ([503, 402, 404, 200], "completed"),
             ([Bank.lost, 401, 402, 204], "inDoubt"),

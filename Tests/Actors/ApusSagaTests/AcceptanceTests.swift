@@ -159,7 +159,8 @@ struct AcceptanceTests {
 
     @Test("A child that its parent starts again stays paused")
     func restartedChildStaysPaused() throws {
-        let shop = try SagaShop(child: { workflow, _ in try await workflow.idle() }) { workflow, _ in
+        let child: Sale.Script = { workflow, _ in try await workflow.idle() }
+        let shop = try SagaShop(child: child) { workflow, _ in
             try await workflow.start("pay", \Sales.sale, "child", input: "lamp")
             try await workflow.idle()
         }

@@ -164,8 +164,8 @@ struct ScheduleCommands {
         throw ActorError(
             .notRecoverable,
             """
-            the actor's last \(ScheduleTable.firingsMax) firings do not show whether \(subject) has happened; \
-            check the action's effects, and pass --repeat to execute it
+            the actor's last \(ScheduleTable.firingsMax) firings do not show whether \(subject) has \
+            happened; check the action's effects, and pass --repeat to execute it
             """)
     }
 
