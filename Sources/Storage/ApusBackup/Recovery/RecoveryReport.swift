@@ -42,7 +42,7 @@ package struct RecoveryReport: Sendable {
             omissions.append(
                 """
                 the result omits changes to \(names) in \(source.path), which may have been acknowledged; \
-                keep that directory, and pass it alone to `\(command)` to read them
+                keep that directory, and pass it alone to `\(command) --hold` to read them
                 """)
         }
         unproven.formUnion(partitions.filter { !$0.value.divergentSources.isEmpty }.keys)
