@@ -22,11 +22,12 @@ final class LoadBudget: Sendable {
         var loadingBytes: Int = 0
         /// The loads that have ended since the last reading.
         var unreadBytes: Int = 0
+        /// The use up to which the first load of this interval is admitted.
+        var firstCeilingBytes: Int
         var demand: Demand = Demand()
 
         var roomBytes: Int {
-            // One load in each interval may go higher, so that a large actor or a full node makes progress.
-            let topBytes: Int = demand.hasAdmittedLoad ? ceilingBytes : limitBytes / 100 * firstLoadPercent
+            let topBytes: Int = demand.hasAdmittedLoad ? ceilingBytes : firstCeilingBytes
             return topBytes - residentBytes - loadingBytes - unreadBytes
         }
     }
@@ -36,7 +37,8 @@ final class LoadBudget: Sendable {
     /// The share of the limit up to which loads are admitted at once.
     private static let freePercent: Int = 75
     /// Above `freePercent`, each interval admits half of the distance to this share.
-    private static let pacedPercent: Int = 90
+    private static let pacedPercent: Int = 85
+    /// One load in an interval may go higher, so that a large actor or a full node makes progress.
     private static let firstLoadPercent: Int = 95
     /// Estimates can be too low, so read the memory again after loads of this fraction of the limit.
     private static let readingsPerLimit: Int = 32
@@ -46,7 +48,10 @@ final class LoadBudget: Sendable {
 
     init(limitBytes: Int, memory: ProcessMemory) {
         self.memory = memory
-        state = Mutex(State(limitBytes: limitBytes, ceilingBytes: limitBytes / 100 * Self.freePercent))
+        let initial = State(
+            limitBytes: limitBytes, ceilingBytes: limitBytes / 100 * Self.freePercent,
+            firstCeilingBytes: limitBytes / 100 * Self.firstLoadPercent)
+        state = Mutex(initial)
     }
 
     var limitBytes: Int { state.withLock { $0.limitBytes } }
@@ -94,6 +99,10 @@ final class LoadBudget: Sendable {
             let pacedBytes: Int = residentBytes + (limitBytes / 100 * Self.pacedPercent - residentBytes) / 2
             state.limitBytes = limitBytes
             state.ceilingBytes = max(limitBytes / 100 * Self.freePercent, pacedBytes)
+            // A full node pauses after each load, because the actor's turns and records also take memory.
+            let mustPause: Bool = state.demand.hasAdmittedLoad && residentBytes >= state.ceilingBytes
+            state.firstCeilingBytes =
+                mustPause ? state.ceilingBytes : limitBytes / 100 * Self.firstLoadPercent
             state.residentBytes = residentBytes
             state.unreadBytes = 0
             let demand: Demand = state.demand

@@ -191,6 +191,17 @@ struct MemoryLimitTests {
         #expect(budget.update(residentBytes: 0, limitBytes: 100 * Self.mebibyte).hasRefusedLoad)
         #expect(budget.beginLoad(of: size))
     }
+
+    @Test("A nearly full node admits one load in every second interval")
+    func fullNodePausesBetweenLoads() {
+        let budget = LoadBudget(limitBytes: 100 * Self.mebibyte, memory: usage.memory)
+        let size = LoadSize(bytes: Self.mebibyte)
+        let admissions: [[Bool]] = (1...3).map { _ in
+            _ = budget.update(residentBytes: 87 * Self.mebibyte, limitBytes: 100 * Self.mebibyte)
+            return [budget.beginLoad(of: size), budget.beginLoad(of: size)]
+        }
+        #expect(admissions == [[true, false], [false, false], [true, false]])
+    }
 }
 
 extension HarnessNode {
