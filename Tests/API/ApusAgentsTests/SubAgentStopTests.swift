@@ -153,7 +153,7 @@ struct SubAgentStopTests {
         try await node.settle()
         node.crash()
         if restarts {
-            try await run.steer(.restart(input: nil), options: .rollback)
+            try await run.steer(.restart(input: nil), options: .rollback, repeating: ["model", "ask"])
         } else {
             try await run.steer(.cancel(rollback: true))
         }
@@ -167,7 +167,8 @@ struct SubAgentStopTests {
         let run = node.client.plain("run")
         try await run.create("ann book")
         try await node.settle()
-        let detail = try await run.steer(restarts ? .restart(input: nil) : .cancel(rollback: false)).detail
+        let command: Steering.Command = restarts ? .restart(input: nil) : .cancel(rollback: false)
+        let detail: String = try await run.steer(command, repeating: restarts ? ["model", "ask"] : []).detail
         let fate: String = restarts ? "rolled back first" : "become owed"
         #expect(detail.contains(#"\#(fate): "plan-calls-0/0/call/tool/ann/reserve""#))
     }

@@ -89,7 +89,10 @@ extension ProcessTests {
                 node = try await RunningNode(fixture, release: "2")
                 try await node.logs("order/it%27s does not fit this program")
                 let advice = try await node.logs("to restart its run")
-                try await node.run(advice.components(separatedBy: "./apus ")[1])
+                let restart: String = advice.components(separatedBy: "./apus ")[1]
+                // Off a terminal, the command cannot ask whether the charge may be repeated.
+                #expect(try await node.run(restart, exitCode: 1).hasSuffix("order/it%27s --repeat charge"))
+                try await node.run(restart + " --repeat charge")
                 try await node.logs(#"step "check" of order/it%27s completed"#)
                 try await node.process.terminateAtOnce()
 

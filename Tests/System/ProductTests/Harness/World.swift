@@ -174,7 +174,7 @@ final class World {
         }
         if let needs = response.needs {
             // Confirm the plan, as an operator on a terminal does.
-            let route: String = method == .DELETE ? path + "/delete" : path
+            let route: String = method == .DELETE ? path + "/actions/apus:delete" : path
             let members: String = method == .DELETE ? #"{"includeKept":true}"# : body
             response = try await exchange(
                 .POST, route, body: Response.accepting(needs, in: members), headers: headers, token: token)

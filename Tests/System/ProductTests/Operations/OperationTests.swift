@@ -55,7 +55,10 @@ struct OperationTests {
         _ path: OperationPath, _ tokens: (allowed: String, denied: String)
     ) async throws -> [String] {
         let definition = path.definition
-        let example = Payload(path.definition.example ?? "null")
+        var example = Payload(path.definition.example ?? "null")
+        if ["rewind", "restart"].contains(definition.name), let names = example.members?.keys {
+            example = .object(example.members(names.sorted()) + ["repeat": ["charge"]])
+        }
         let name = Comment(rawValue: definition.name)
         var outcomes = [try await path.send(example, tokens.denied)]
         #expect(outcomes[0].hasPrefix("error forbidden"), name)
