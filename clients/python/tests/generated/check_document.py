@@ -42,7 +42,7 @@ def create_actor(kind, key):
 
 def check(operation, name):
     """Sends each request to a random actor and to one that exists. Returns the statuses."""
-    kind = "class" if name.startswith("class") else "video"
+    kind = "class" if name.startswith("class") or name == "actor_call_internal" else "video"
     create_actor(kind, name)
     statuses = set()
 
@@ -66,6 +66,10 @@ def check(operation, name):
         # Random data rarely has both an ID and a reason.
         if name == "actor_resolve_rollback":
             case.body = {"id": 1, "reason": "refunded"}
+            case.media_type = "application/json"
+        # Random text is not the name of an action.
+        if name == "actor_call_internal":
+            case.body = {"action": "clear", "reason": "a duplicate import"}
             case.media_type = "application/json"
         # Random text is not a query.
         if name == "actor_export_rows":
