@@ -51,9 +51,10 @@ struct CommandFailoverTests {
             (.cancel(rollback: true), "cancelled"),
         ]
         for (number, (command, status)) in commands.enumerated() {
+            var steering = Steering(command)
+            if steering.actorCommand.acceptsRepeats { steering.repeats = ["pay", "mail", "book"] }
             for _ in 0..<2 {
-                let reply = try await nodes.perform(
-                    "lab", "a", .steer(Steering(command)), as: .key("\(number)"))
+                let reply = try await nodes.perform("lab", "a", .steer(steering), as: .key("\(number)"))
                 guard case .output(let output) = reply else { throw Oops("\(reply)") }
                 #expect(SteeringOutcome(output)?.changed == true, "\(command)")
                 _ = try await description(once: status)
