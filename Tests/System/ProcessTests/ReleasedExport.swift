@@ -39,7 +39,7 @@ struct ReleasedExport: CustomTestStringConvertible {
     }
 
     /// Expects a new export to have the files and values of a stored one. Its JSON objects may have further
-    /// members.
+    /// members, and the inputs of its schedules are in each actor's contents.
     static func compare(stored: String, new: String) throws {
         let paths = try files(in: stored)
         try #require(paths.contains("actors.jsonl"))
@@ -49,8 +49,12 @@ struct ReleasedExport: CustomTestStringConvertible {
             let newFile = URL(filePath: "\(new)/\(path)")
             switch storedFile.pathExtension {
             case "jsonl":
-                let found = differences(from: try lines(of: storedFile), to: try lines(of: newFile), at: path)
-                #expect(found.isEmpty)
+                var newLines = try lines(of: newFile).filter { !isSchedule($0) }
+                if path == "actors.jsonl" {
+                    newLines = try newLines.map { try addingInputs(to: $0, in: new) }
+                }
+                let storedLines = try lines(of: storedFile)
+                #expect(differences(from: .array(storedLines), to: .array(newLines), at: path).isEmpty)
             case "sqlite":
                 // The bytes of a database depend on the version of SQLite.
                 #expect(try contents(ofDatabase: newFile) == contents(ofDatabase: storedFile), "\(path)")
@@ -69,9 +73,32 @@ struct ReleasedExport: CustomTestStringConvertible {
         }
     }
 
-    private static func lines(of file: URL) throws -> RawJSON {
+    private static func lines(of file: URL) throws -> [RawJSON] {
         let lines = try Data(contentsOf: file).split(separator: UInt8(ascii: "\n"))
-        return .array(try lines.map { try #require(RawJSON(bytes: Array($0))) })
+        return try lines.map { try #require(RawJSON(bytes: Array($0))) }
+    }
+
+    private static func isSchedule(_ record: RawJSON) -> Bool { record["type"]?.string == "schedule" }
+
+    /// Returns an actor's line with the input of each schedule, as the stored exports have it.
+    private static func addingInputs(to actor: RawJSON, in export: String) throws -> RawJSON {
+        guard let schedules = actor["schedules"]?.elements, !schedules.isEmpty else { return actor }
+        let folder = try #require(actor["folder"]?.string)
+        let records = try lines(of: URL(filePath: "\(export)/\(folder)/contents.jsonl")).filter(isSchedule)
+        #expect(records.count == schedules.count)
+        let complete = try schedules.map { schedule in
+            let record = try #require(records.first { $0["value"]?["name"] == schedule["name"] })
+            return try setting("input", to: record["value"]?["input"]?.description ?? "null", in: schedule)
+        }
+        return try setting("schedules", to: RawJSON.array(complete).description, in: actor)
+    }
+
+    private static func setting(_ name: String, to json: String, in object: RawJSON) throws -> RawJSON {
+        let others = try #require(object.members).filter { $0.name != name }.map {
+            "\"\($0.name)\":\($0.value)"
+        }
+        let text = "{" + (others + ["\"\(name)\":\(json)"]).joined(separator: ",") + "}"
+        return try #require(RawJSON(bytes: Array(text.utf8)))
     }
 
     /// Describes each stored value that is missing or has changed.
