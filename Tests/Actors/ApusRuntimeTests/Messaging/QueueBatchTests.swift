@@ -32,7 +32,7 @@ private struct ParcelRoom: DurableActor {
             }
         }
         let deliver: Action<Int, NoOutput> = .init { turn, number in
-            turn.send(Parcel(number: number, padding: ""), to: \.parcels, deduplicationKey: "\(number)")
+            turn.send(Parcel(number: number, padding: ""), to: \.parcels, of: \ParcelRooms.room, "a")
         }
     }
 
@@ -168,9 +168,10 @@ struct QueueBatchTests {
         node.restart()
         #expect(try readPiece(pieces.count - 1, on: node) == pieces.last)
         try node.perform(.destroy, on: Self.path)
-        // The first attempt ends before its last chunk, and a new message arrives.
+        // The first attempt ends before its last chunk, and another actor sends a new message.
         for piece in pieces.dropLast() { try restore(piece, on: node) }
-        try node.send(#"{"number":0,"padding":""}"#, to: "parcels", of: Self.path)
+        try node.perform(.action("deliver", input: Payload("0")), on: "room/sender")
+        try node.run(for: .seconds(1))
         for piece in pieces {
             for _ in 0..<(piece.isLast ? 1 : 2) {
                 try restore(piece, on: node)
