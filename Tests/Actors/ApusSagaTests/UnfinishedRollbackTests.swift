@@ -124,6 +124,8 @@ struct UnfinishedRollbackTests {
             try node.command(.restart(input: nil), on: Self.buyer)
             node.restart()
         }
+        #expect(try node.status(of: Self.buyer) == (isPaused ? "paused" : "rollingBack"))
+        if isPaused { try node.command(.resume, on: Self.buyer) }
         log.record("repair")
         try node.run(for: .hours(2))
         #expect(log.names == ["charge", "repair", "refund", "charge"])
