@@ -106,9 +106,10 @@ struct TurnRunner {
             }
             if effects.concernsParts {
                 parts.visit { bytes += $0.byteCount(of: effects, host) }
-                try ActorError.checkSize(
-                    EventPart.deliveredByteCount(of: effects), "the total size of one turn's events",
-                    limit: RecordAdmission.turnBytesMax)
+                guard EventPart.deliveredByteCount(of: effects) <= RecordAdmission.turnBytesMax else {
+                    throw ActorError.recordTooLarge(
+                        "the total size of one turn's events", limit: RecordAdmission.turnBytesMax)
+                }
                 try checkSize(bytes, returning: value)
                 if !effects.messages.isEmpty {
                     try parts.queues.checkRoom(
