@@ -147,6 +147,7 @@ extension FuzzTarget {
         run.isReopenedAfterCancellation = true
         run.firstCountedEntry = 3
         run.isBeingDestroyed = true
+        run.deferredCancellation = DeferredCancellation(cause: "cancelled by ada", rollsBack: true)
         return run
     }()
 

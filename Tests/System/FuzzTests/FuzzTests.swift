@@ -91,6 +91,7 @@ struct FuzzTests {
         "ApusWorkflowCore/Run/RunLineage": "RunRecord",
         "ApusWorkflowCore/Run/ActiveOperation": "RunRecord",
         "ApusWorkflowCore/Run/PendingCommand": "RunRecord",
+        "ApusWorkflowCore/Run/DeferredCancellation": "RunRecord",
         "ApusWorkflowCore/Run/ParentLink": "ChildCall",
         "ApusWorkflowCore/Run/Parking": "RunRecord",
         "ApusWorkflowCore/Run/CommandRecord": "RunRecord",

@@ -124,6 +124,7 @@ import Testing
                 node.replaceStore(by: before.reopened(crashAfter: records))
                 #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "done")
                 #expect(node.incarnationCount == 3, "the node crashes within the rewind")
+                #expect(try await node.manage("depot", "a", .resume) == "done")
                 try await node.poll(until: { $0.waitingFor.contains("asks") })
                 #expect(try await node.count() == "10")
                 let address = ActorAddress(kind: try ActorKind("depot"), key: try ActorKey(["a"]))
