@@ -313,9 +313,9 @@ struct MessageTests {
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
             try await node.create()
             try await node.waitFor("the barrier is asked") { barrier.isAsked }
-            // Open the barrier and deploy a program that lacks the caller's kind.
-            barrier.open()
+            // Deploy a program that lacks the caller's kind. Do so before the action's first change.
             try node.deploy(BarrierOnly(barrier: barrier))
+            barrier.open()
             try await node.waitFor("the answer is kept") { try Self.hasResponse(node.store) }
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
             #expect(try await node.settledStatus() == "completed")
