@@ -88,26 +88,39 @@ extension ReleasingLog.Lines {
 
 /// A resource whose deinitializer blocks until the test releases it.
 private final class SlowToClose: Sendable {
-    static let hasStartedClosing: Atomic<Bool> = Atomic(false)
-    static let closePermit = DispatchSemaphore(value: 0)
+    final class Gate: Sendable {
+        let hasStartedClosing: Atomic<Bool> = Atomic(false)
+        let closePermit = DispatchSemaphore(value: 0)
+    }
+
+    let gate: Gate
     let uses = Atomic<Int>(0)
 
+    init(_ gate: Gate) { self.gate = gate }
+
     deinit {
-        Self.hasStartedClosing.store(true, ordering: .relaxed)
-        Self.closePermit.wait()
+        gate.hasStartedClosing.store(true, ordering: .relaxed)
+        gate.closePermit.wait()
     }
 }
 
 extension WatchTests {
-    @Test("A slow deinitializer after a timed-out step does not block the shard", .timeLimit(.minutes(1)))
-    func slowDeinitDoesNotBlockShard() async throws {
+    @Test(
+        "A slow deinitializer after a timed-out step does not block the shard", .timeLimit(.minutes(1)),
+        arguments: [false, true])
+    func slowDeinitDoesNotBlockShard(blocksThread: Bool) async throws {
         final class Flag: Sendable { let isSet: Atomic<Bool> = Atomic(false) }
         let lines = ReleasingLog.Lines()
         let mayEnd = Flag()
+        let gate = SlowToClose.Gate()
         let lab = Lab(EffectLog()) { workflow, _ in
             _ = try? await workflow.step("late", retry: .never, timeout: .milliseconds(5)) {
-                [resource = SlowToClose()] in
-                while !mayEnd.isSet.load(ordering: .relaxed) { await Task.yield() }
+                [resource = SlowToClose(gate)] in
+                // After a suspension, only the task retains the step.
+                await Task.yield()
+                while !mayEnd.isSet.load(ordering: .relaxed) {
+                    if blocksThread { usleep(1_000) } else { await Task.yield() }
+                }
                 resource.uses.add(1, ordering: .relaxed)
             }
             try await workflow.turn("go on") { $0.state.count += 1 }
@@ -124,10 +137,10 @@ extension WatchTests {
         }
         while try await count() != .output(Payload("1")) { try await Task.sleep(for: .milliseconds(1)) }
         mayEnd.isSet.store(true, ordering: .relaxed)
-        while !SlowToClose.hasStartedClosing.load(ordering: .relaxed) { await Task.yield() }
+        while !gate.hasStartedClosing.load(ordering: .relaxed) { await Task.yield() }
         // The shard must still respond while the deinitializer blocks.
         #expect(try await count() == .output(Payload("1")))
-        SlowToClose.closePermit.signal()
+        gate.closePermit.signal()
         // Give the watchdog time to detect a trap.
         try await Task.sleep(for: .milliseconds(100))
         #expect(lines.all.withLock { $0 } == [])

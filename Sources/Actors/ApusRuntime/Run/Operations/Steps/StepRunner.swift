@@ -372,7 +372,10 @@ struct StepRunner {
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !host.isInTurn else {
             executor.leaveRuntime(entry)
-            executor.post {
+            // Do not retain the step. If it has ended, the shard would free its closures, whose
+            // deinitializers can block where the watchdog cannot detach the thread.
+            executor.post { [ticket = step.ticket, call = step.call] in
+                guard let step = self[ticket], step.call === call else { return }
                 host.handleEvent { attemptEnded(step, attempt: number, result: result, requests) }
             }
             return
