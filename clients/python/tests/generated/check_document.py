@@ -20,9 +20,10 @@ CHECKS = [
     checks.content_type_conformance,
     checks.response_schema_conformance,
 ]
-# Random data rarely names an existing blob, message, step or lease, so these operations may never succeed.
+# Random data rarely names an existing blob, message, schedule, step or lease, so these may never succeed.
 MAY_BE_REJECTED = (
     "blob|load|class_stream|database|restore|image|cancel_message|purge|redeliver|rewind|schedule|job"
+    "|missed_time"
 )
 
 document = json.loads(Path("openapi.json").read_text())
