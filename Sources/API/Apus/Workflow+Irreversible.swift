@@ -21,10 +21,18 @@ extension Workflow {
     ///
     /// The run stalls before the first attempt if the result could not make the earlier work final: in a
     /// race, a deadline or a child with `rollback: true`, and in a concurrent branch if work before the fork
-    /// has a pending rollback. The parameters that are not listed are those of `step`.
+    /// has a pending rollback.
     /// - Parameters:
+    ///   - name: Identifies the step in the history. It must be unique within its scope.
+    ///   - formerly: The step's name before a rename.
+    ///   - input: The value that is recorded before the first attempt, and passed to `effect` and `lookUp`.
+    ///   - limit: A concurrency or rate limit for which each attempt waits.
+    ///   - retry: The retry policy. The default retries indefinitely.
+    ///   - retryIf: Receives the error of an attempt. Return `false` to make no further attempt.
+    ///   - timeout: The time limit of one attempt, or `nil` for no limit.
     ///   - keyLifetime: How long the service remembers an idempotency key. After an unknown outcome, a later
     ///     attempt needs a `lookUp` that finds nothing.
+    ///   - effect: The side effect.
     ///   - lookUp: Returns the result if the effect has happened, and otherwise nil. It is called after an
     ///     unknown outcome: before the step gives up, before a cancellation, and before a retry under an
     ///     expired key. Every error is retried.
