@@ -169,6 +169,16 @@ struct IrreversibleTests {
         #expect(try billing.entry("all/1/destroy")?["status"]?.string == "failed")
     }
 
+    @Test("A restart needs no acceptance for a step that was rejected")
+    func rejectedStepRestartsFreely() throws {
+        let (billing, bank) = try payout([.rejects, .accepts])
+        billing.node.confirmsPlans = false
+        try #require(try billing.status == "failed")
+        try billing.settle(.restart(input: nil), .rollback)
+        try billing.node.run(for: .seconds(5))
+        #expect(try billing.debited == Self.cents && bank.state.payments == [Self.cents])
+    }
+
     @Test("A commit that throws stalls the run, and the earlier work stays")
     func failedCommitStalls() throws {
         let billing = try Billing { workflow, _ in
