@@ -202,13 +202,12 @@ struct CrashLoopTests {
             try await node.create()
             try await node.waitFor("retrying") { try await node.describe("lab", "a").status == "retrying" }
             for _ in 0..<3 {
-                // Restart after the retry has become due.
                 node.clock.advance(by: .milliseconds(60))
                 node.crash()
                 _ = try await node.describe("lab", "a")
             }
-            node.clock.advance(by: .seconds(10))
-            node.crash()
+            // Let the retry become due while the node is down. A running node could start it before a crash.
+            try await node.restart(after: .seconds(10))
             let end = try await node.settle("lab", "a")
             return [end.status, end.failure] + node.effects.names
         }
