@@ -15,21 +15,25 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from base64 import b64encode
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from rounds import cpu_seconds
+from rounds import cpu_seconds, describe_ratios, print_row
+
+from apus._address import Address
+from apus._routing import PartitionMap
 
 PEERS: Path = Path(__file__).resolve().parent
 NODES: int = 3
 KEYS: int = 1000
-CONNECTIONS_PER_NODE: int = 22
+CONNECTIONS: int = 66
 WARM_UP_SECONDS: int = 8
-LATENCY_SECONDS: int = 5
+LATENCY_SECONDS: int = 3
 THROUGHPUT_SECONDS: int = 8
 FAILOVER_KEYS: int = 20
 TOKEN: str = secrets.token_hex(32)
@@ -38,6 +42,7 @@ TOKEN: str = secrets.token_hex(32)
 class Request(NamedTuple):
     path: str
     body: str
+    method: str = "POST"
 
 
 class Member(NamedTuple):
@@ -53,6 +58,10 @@ class Member(NamedTuple):
         return f"http://127.0.0.1:{self.peer_port}"
 
 
+# The keys that the clients of each member write.
+Routes = dict[Member, Sequence[int]]
+
+
 class Load(NamedTuple):
     """The report of one `wrk` process."""
 
@@ -63,14 +72,8 @@ class Load(NamedTuple):
     p99_millis: float
 
 
-class Result(NamedTuple):
-    p50_millis: float
-    p99_millis: float
-    writes_per_second: float
-    cpu_micros_per_write: float
-    disk_kb_per_write: float
-    failover_seconds: float
-    memory_mb: float
+# The values of one round, by the title of their row.
+Result = dict[str, float]
 
 
 class System(ABC):
@@ -90,9 +93,13 @@ class System(ABC):
     def main_member(self, members: list[Member]) -> Member:
         """Returns the member that serves the single client, and that is killed for the failover."""
 
-    def post(self, member: Member, request: Request, timeout: float) -> Any:
+    @abstractmethod
+    def owners(self, members: list[Member]) -> list[Member]:
+        """Returns the member that writes each key without forwarding it."""
+
+    def send(self, member: Member, request: Request, timeout: float) -> Any:
         with closing(HTTPConnection("127.0.0.1", member.client_port, timeout=timeout)) as connection:
-            connection.request("POST", request.path, request.body, self.headers)
+            connection.request(request.method, request.path, request.body, self.headers)
             response = connection.getresponse()
             body = response.read()
         if response.status != 200:
@@ -104,7 +111,7 @@ class System(ABC):
         while True:
             try:
                 # The timeout is short, because etcd does not repeat a proposal that it sent to a lost leader.
-                self.post(member, self.write_request(key), timeout=0.3)
+                self.send(member, self.write_request(key), timeout=0.3)
                 return
             except (OSError, HTTPException):
                 if time.monotonic() > deadline:
@@ -147,6 +154,12 @@ class Apus(System):
         """Returns any member, because each owns a third of the keys."""
         return members[0]
 
+    def owners(self, members: list[Member]) -> list[Member]:
+        document = self.send(members[0], Request("/cluster/map", "", "GET"), timeout=10)
+        partitions = PartitionMap.parse(document)
+        by_url: dict[str | None, Member] = {member.url: member for member in members}
+        return [by_url[partitions.owner_url(Address.of("counter", f"k{key}"))] for key in range(KEYS)]
+
 
 class Etcd(System):
     def __init__(self, program: Path) -> None:
@@ -177,10 +190,13 @@ class Etcd(System):
     def main_member(self, members: list[Member]) -> Member:
         """Returns the leader, which is the best case for the latency of etcd."""
         for member in members:
-            status = self.post(member, Request("/v3/maintenance/status", "{}"), timeout=10)
+            status = self.send(member, Request("/v3/maintenance/status", "{}"), timeout=10)
             if status.get("leader") == status["header"]["member_id"]:
                 return member
         raise RuntimeError("etcd has no leader")
+
+    def owners(self, members: list[Member]) -> list[Member]:
+        return [self.main_member(members)] * KEYS
 
 
 class Cluster(NamedTuple):
@@ -195,19 +211,42 @@ class Cluster(NamedTuple):
     def cpu_seconds(self) -> float:
         return sum(cpu_seconds(process.pid) for process in self.processes.values())
 
-    def total(self, file: str, name: str) -> int:
-        """Returns the sum of a value in the nodes' files in /proc."""
-        texts = [Path(f"/proc/{process.pid}/{file}").read_text() for process in self.processes.values()]
-        return sum(int(text.partition(f"\n{name}:")[2].split()[0]) for text in texts)
+    def memory_bytes(self) -> int:
+        texts = [Path(f"/proc/{process.pid}/status").read_text() for process in self.processes.values()]
+        return 1024 * sum(int(text.partition("\nVmRSS:")[2].split()[0]) for text in texts)
 
-    def load(self, members: list[Member], connections: int, seconds: int) -> list[Load]:
-        """Writes to random keys, with one `wrk` process for each of the members."""
-        command = ["wrk", "--threads=1", f"--connections={connections}", f"--duration={seconds}"]
-        command += ["--timeout=10", f"--script={PEERS}/replicated_writes.lua"]
+    def device_bytes(self) -> int:
+        """Returns the bytes that all processes have written to the folder's block device, or 0 without one.
+
+        A process's own `write_bytes` counts whole cached folios, of which the device may receive only a part.
+        """
+        device = self.folder.stat().st_dev
+        counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+        if not counters.exists():
+            return 0
+        # Without this, deferred writes would count toward a later measurement.
+        os.sync()
+        sectors_written = int(counters.read_text().split()[6])
+        return 512 * sectors_written
+
+    def direct_routes(self) -> Routes:
+        keys: defaultdict[Member, list[int]] = defaultdict(list)
+        for key, owner in enumerate(self.system.owners(self.members)):
+            keys[owner].append(key)
+        return dict(keys)
+
+    def load(self, routes: Routes, connections: int, seconds: int) -> list[Load]:
+        """Writes to random keys, with one `wrk` process for each route. They share the connections."""
+        files = {member: self.folder / f"requests-{member.client_port}" for member in routes}
+        for member, keys in routes.items():
+            requests = map(self.system.write_request, keys)
+            files[member].write_text("".join(f"{each.path} {each.body}\n" for each in requests))
+        command = ["wrk", "--threads=1", f"--connections={connections // len(routes)}"]
+        command += [f"--duration={seconds}", "--timeout=10", f"--script={PEERS}/replicated_writes.lua"]
         command += [f"--header={name}: {value}" for name, value in self.system.headers.items()]
         clients = [
-            subprocess.Popen([*command, member.url, f"{self.folder}/requests"], stdout=subprocess.PIPE)
-            for member in members
+            subprocess.Popen([*command, member.url, file], stdout=subprocess.PIPE)
+            for member, file in files.items()
         ]
         outputs = [client.communicate()[0] for client in clients]
         loads = [Load(**json.loads(output.splitlines()[-1])) for output in outputs]
@@ -241,8 +280,6 @@ def running_cluster(system: System) -> Iterator[Cluster]:
     with ExitStack() as cleanup:
         folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir="."))).resolve()
         (folder / "token").write_text(TOKEN)
-        requests = map(system.write_request, range(KEYS))
-        (folder / "requests").write_text("".join(f"{path} {body}\n" for path, body in requests))
         members = choose_members()
         cluster = Cluster(system, folder, {})
         for member in members:
@@ -257,52 +294,46 @@ def running_cluster(system: System) -> Iterator[Cluster]:
         yield cluster
 
 
+def measure_clients(cluster: Cluster, routes: Routes, prefix: str) -> Result:
+    bytes_before = cluster.device_bytes()
+    cpu_before = cluster.cpu_seconds()
+    loads = cluster.load(routes, CONNECTIONS, THROUGHPUT_SECONDS)
+    cpu = cluster.cpu_seconds() - cpu_before
+    memory_bytes = cluster.memory_bytes()
+    disk_bytes = cluster.device_bytes() - bytes_before
+    writes = sum(load.writes for load in loads)
+    rate = sum(load.writes / load.seconds for load in loads)
+    member = cluster.system.main_member(cluster.members)
+    [single] = cluster.load({member: routes[member]}, 1, LATENCY_SECONDS)
+    return {
+        f"{prefix}Latency of one client, p50, ms": single.p50_millis,
+        f"{prefix}Latency of one client, p99, ms": single.p99_millis,
+        f"{prefix}Writes per second on {CONNECTIONS} connections": rate,
+        f"{prefix}CPU per write at that load, on all nodes, µs": 1e6 * cpu / writes,
+        f"{prefix}Disk writes per write at that load, KB": disk_bytes / 1e3 / writes,
+        f"{prefix}Memory of all nodes, MB": memory_bytes / 1e6,
+    }
+
+
 def measure(system: System) -> Result:
     with running_cluster(system) as cluster:
-        cluster.load(cluster.members, CONNECTIONS_PER_NODE, WARM_UP_SECONDS)
-        cpu_before = cluster.cpu_seconds()
-        bytes_before = cluster.total("io", "write_bytes")
-        loads = cluster.load(cluster.members, CONNECTIONS_PER_NODE, THROUGHPUT_SECONDS)
-        cpu = cluster.cpu_seconds() - cpu_before
-        disk_bytes = cluster.total("io", "write_bytes") - bytes_before
-        memory_kib = cluster.total("status", "VmRSS")
-        writes = sum(load.writes for load in loads)
-        [single] = cluster.load([system.main_member(cluster.members)], 1, LATENCY_SECONDS)
-        return Result(
-            p50_millis=single.p50_millis,
-            p99_millis=single.p99_millis,
-            writes_per_second=sum(load.writes / load.seconds for load in loads),
-            cpu_micros_per_write=1e6 * cpu / writes,
-            disk_kb_per_write=disk_bytes / 1e3 / writes,
-            failover_seconds=cluster.time_failover(),
-            memory_mb=memory_kib * 1024 / 1e6,
-        )
-
-
-def print_row(name: str, cells: list[str]) -> None:
-    print(f"| {name} | {' | '.join(cells)} |")
+        unrouted: Routes = {member: range(KEYS) for member in cluster.members}
+        cluster.load(unrouted, CONNECTIONS, WARM_UP_SECONDS)
+        result = measure_clients(cluster, unrouted, "")
+        result |= measure_clients(cluster, cluster.direct_routes(), "Routed: ")
+        return result | {"Failover, s": cluster.time_failover()}
 
 
 def print_table(names: list[str], rounds: list[list[Result]]) -> None:
     """Prints the medians as a Markdown table. Each round has a result of Apus and a result of etcd."""
-    measurements = {
-        "p50_millis": ("Latency of one client, p50", "{:.2f} ms"),
-        "p99_millis": ("Latency of one client, p99", "{:.1f} ms"),
-        "writes_per_second": (f"Throughput on {NODES * CONNECTIONS_PER_NODE} connections", "{:,.0f}/s"),
-        "cpu_micros_per_write": ("CPU per write at that load, on all nodes", "{:,.0f} µs"),
-        "disk_kb_per_write": ("Disk writes per write at that load", "{:.1f} KB"),
-        "memory_mb": ("Memory of all nodes", "{:,.0f} MB"),
-        "failover_seconds": ("Failover", "{:.2f} s"),
-    }
     print_row(f"Median of {len(rounds)} rounds", [*names, "Ratio (range)"])
     print("|---|---:|---:|---|")
-    for field, (title, pattern) in measurements.items():
-        pairs = [[getattr(result, field) for result in results] for results in rounds]
-        cells = [pattern.format(median(values)) for values in zip(*pairs, strict=True)]
-        # A file system in memory reports no disk writes.
-        ratios = [apus / etcd for apus, etcd in pairs if etcd > 0]
-        ratio = f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})" if ratios else ""
-        print_row(title, [*cells, ratio])
+    for title in rounds[0][0]:
+        ours = [apus[title] for apus, _ in rounds]
+        theirs = [etcd[title] for _, etcd in rounds]
+        cells = [f"{value:,.{0 if value >= 100 else 2}f}" for value in (median(ours), median(theirs))]
+        # A file system without a block device reports no disk writes.
+        print_row(title, [*cells, describe_ratios(ours, theirs) if all(theirs) else ""])
 
 
 def main(systems: list[System], round_count: int) -> None:

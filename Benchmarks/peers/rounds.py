@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
+from statistics import median
 
 
 def cpu_seconds(pid: int) -> float:
@@ -21,6 +22,16 @@ def server_cpu_seconds() -> float:
     """Returns the CPU time of this process's children."""
     lists = Path("/proc/self/task").glob("*/children")
     return sum(cpu_seconds(int(pid)) for children in lists for pid in children.read_text().split())
+
+
+def describe_ratios(values: list[float], baselines: list[float]) -> str:
+    """Returns the median and the range of the rounds' own ratios, because the machine's speed varies."""
+    ratios = [value / baseline for value, baseline in zip(values, baselines, strict=True)]
+    return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def print_row(name: str, cells: list[str]) -> None:
+    print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
 def is_ready(port: int) -> bool:

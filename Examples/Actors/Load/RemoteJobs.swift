@@ -5,6 +5,8 @@ import ApusBase
 struct RemoteJobs: DurableActor {
     struct Input: Codable, Sendable {
         var task: String
+        /// The task of every second step; `task` if nil.
+        var alternateTask: String?
         var input: JSONValue?
         var steps: Int?
         var parallel: Bool?
@@ -47,7 +49,9 @@ struct RemoteJobs: DurableActor {
     private static func perform(
         _ number: Int, _ input: Input, _ workflow: inout Workflow<Self>
     ) async throws -> JSONValue {
-        let task: RemoteTask<JSONValue, JSONValue> = RemoteTask(input.task)
+        let alternateTask: String = input.alternateTask ?? input.task
+        let name: String = number.isMultiple(of: 2) ? input.task : alternateTask
+        let task: RemoteTask<JSONValue, JSONValue> = RemoteTask(name)
             .priority(input.priority ?? 0).fairness(key: input.fairnessKey ?? "")
         do {
             return try await workflow.step(
