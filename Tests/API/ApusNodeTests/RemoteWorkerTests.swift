@@ -29,7 +29,18 @@ private struct Lingering: DurableActor {
     }
 }
 
+private struct Summing: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        var sum = 0
+        for number in 1...40 {
+            sum += try await workflow.step("add-\(number)", on: linger, input: number, retry: .never)
+        }
+        return sum
+    }
+}
+
 private struct Studio: Registry {
+    let summing = Summing()
     let shouting = Shouting()
     let lingering = Lingering()
 }
@@ -49,6 +60,27 @@ private struct Studio: Registry {
         try await body(client) { try RemoteWorker(nodes: [node.address], logger: logger) }
         await client.close()
         try await node.stop()
+    }
+
+    @Test("Consecutive steps each run once, and report under their own lease")
+    func consecutiveStepsRunOnce() async throws {
+        try await withNode { client, makeWorker in
+            let (inputs, received) = AsyncStream<Int>.makeStream()
+            var worker = try makeWorker()
+            worker.handle(linger) { job, number in
+                received.yield(number)
+                if number.isMultiple(of: 5) { try await job.heartbeat(checkpoint: number) }
+                return number
+            }
+            let running = Task { [worker] in try await worker.run(handlesSignals: false) }
+            let actor = client.summing("a")
+            try await actor.create()
+            #expect(try await actor.awaitRun() == 820)
+            received.finish()
+            #expect(await inputs.reduce([]) { $0 + [$1] } == Array(1...40))
+            running.cancel()
+            _ = await running.result
+        }
     }
 
     @Test("A job has blobs and progress, and its retry gets the checkpoint")

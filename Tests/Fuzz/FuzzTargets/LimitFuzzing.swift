@@ -87,6 +87,7 @@ extension FuzzTarget {
         pagedClaim,
         leasedClaim.encoded(), LimitMessage.queueJob(step: "ask", limitDemand, secret: "7-a").encoded(),
         LimitMessage.startJob(number: 300, worker: "w").encoded(),
+        LimitMessage.nextJob(number: 300, step: "ask").encoded(),
         LimitMessage.endJob(number: 300, .workerLost).encoded(),
         LimitMessage.demand(step: "ask", limitDemand).encoded(),
         LimitMessage.redeclare(number: 300, limitDemand).encoded(),

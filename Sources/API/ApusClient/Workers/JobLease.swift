@@ -19,6 +19,13 @@ final class JobLease: Sendable {
         case withdrawn
     }
 
+    /// What occupies a job's slot after the job has ended.
+    enum Successor: Sendable {
+        /// The run's next job, which has started.
+        case job(JobLease, assignment: [String: Payload])
+        case cancelledHandler(Task<Void, Never>)
+    }
+
     /// The reason that a job ends.
     private enum End: Sendable {
         case outcome(JobRequest.Outcome)
@@ -51,9 +58,12 @@ final class JobLease: Sendable {
         self.connection = connection
     }
 
-    /// Runs a started job and reports its outcome. Returns the handler's task if it was cancelled and still
-    /// runs.
-    func run(_ handler: @escaping Handler, on assignment: [String: Payload]) async -> Task<Void, Never>? {
+    /// Runs a started job and reports its outcome. Returns nil if the slot is then free.
+    /// - Parameter startsNext: Decides after a success whether to ask for the run's next job.
+    func run(
+        _ handler: @escaping Handler, on assignment: [String: Payload],
+        startsNext: @Sendable () async -> Bool
+    ) async -> Successor? {
         guard !isLost.load(ordering: .relaxed) else { return nil }
         let job = WorkerJob(lease: self, blobRoutes: JobBlobRoutes(self, connection), assignment: assignment)
         let renewals = scheduleRenewals(every: job.renewalPeriod)
@@ -62,8 +72,14 @@ final class JobLease: Sendable {
         let end = await ends.stream.first { _ in true }
         handlerTask.cancel()
         renewals.cancel()
-        if case .outcome(let outcome) = end { await finish(with: outcome) }
-        return isHandlerRunning ? handlerTask : nil
+        if case .outcome(let outcome) = end {
+            let isSuccess: Bool = if case .output = outcome { true } else { false }
+            let response: Payload? = await finish(with: outcome, startsNext: isSuccess ? startsNext() : false)
+            if let next = response?["next"]?.members, let nextID = Lease(next["lease"]?.string ?? "") {
+                return .job(JobLease(nextID, actor, connection), assignment: next)
+            }
+        }
+        return isHandlerRunning ? .cancelledHandler(handlerTask) : nil
     }
 
     var isHandlerRunning: Bool { !hasHandlerExited.load(ordering: .relaxed) }
@@ -96,13 +112,14 @@ final class JobLease: Sendable {
     }
 
     /// Reports the outcome. If the node rejects it, for example as too large, the step fails without a retry.
-    private func finish(with outcome: JobRequest.Outcome) async {
+    private func finish(with outcome: JobRequest.Outcome, startsNext: Bool) async -> Payload? {
         do {
-            try await send(.finish(id, outcome))
+            return try await send(.finish(id, outcome, startsNext: startsNext))
         } catch let rejection as ActorError {
-            _ = try? await send(.finish(id, failure(Unretryable(rejection.message))))
+            return try? await send(.finish(id, failure(Unretryable(rejection.message))))
         } catch {
             // The lease is lost or will expire, so the node ends the attempt.
+            return nil
         }
     }
 

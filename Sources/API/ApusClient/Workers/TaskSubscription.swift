@@ -19,7 +19,7 @@ actor TaskSubscription: TaskExecutor {
     private let worker: String
     private let connection: ApusConnection
     private let handler: JobLease.Handler
-    /// The jobs that wait or run.
+    /// The jobs that wait or run, by the lease of their offer.
     private var leases: [Lease: JobLease] = [:]
     /// The number of slots in use, including those of `lingering` handlers.
     private var occupied: Int = 0
@@ -32,6 +32,7 @@ actor TaskSubscription: TaskExecutor {
     private var blocked: Set<ObjectIdentifier> = []
     private var advertisedSlots: Int?
     private var isDraining: Bool = false
+    private var hasReleasedJobs: Bool = false
     private var listener: Task<Void, Never>?
     /// How long a cancelled handler keeps its slot.
     private var cancellationGrace: Duration = .zero
@@ -65,6 +66,7 @@ actor TaskSubscription: TaskExecutor {
         isDraining = true
         advertise()
         await waitForJobs(upTo: timeout)
+        hasReleasedJobs = true
         for lease in leases.values {
             lease.release()
         }
@@ -144,22 +146,22 @@ actor TaskSubscription: TaskExecutor {
         }
         let actor = try ActorAddress(kind: ActorKind(event.kind ?? ""), key: ActorKey(event.key ?? []))
         if let reason = event.reason { connection.logger.info("task \(task) ended for \(actor): \(reason)") }
-        if event.type == "offer" { receiveOffer(id, from: actor) }
+        if event.type == "offer" { receiveOffer(id, from: actor, permitsNext: event.next == true) }
     }
 
     /// Queues an offered job for a slot, unless it already waits or runs.
-    private func receiveOffer(_ id: Lease, from actor: ActorAddress) {
+    private func receiveOffer(_ id: Lease, from actor: ActorAddress, permitsNext: Bool) {
         if let known = leases[id] {
             known.countRepeatedOffer()
             return
         }
         let lease = JobLease(id, actor, connection)
         leases[id] = lease
-        Task(executorPreference: self) { await self.work(on: lease) }
+        Task(executorPreference: self) { await self.work(on: lease, permitsNext: permitsNext) }
     }
 
     /// Runs a job, and frees its slot when the handler has exited or was abandoned.
-    private func work(on lease: JobLease) async {
+    private func work(on lease: JobLease, permitsNext: Bool) async {
         var start = await takeSlot(andStart: lease, decliningSuspect: true)
         var isIsolated = false
         if case .suspect = start {
@@ -168,16 +170,26 @@ actor TaskSubscription: TaskExecutor {
             isIsolated = true
             start = await takeSlot(andStart: lease, decliningSuspect: false)
         }
-        var cancelledHandler: Task<Void, Never>?
-        if case .assigned(let assignment) = start {
-            cancelledHandler = await lease.run(handler, on: assignment)
+        var current: JobLease = lease
+        var successor: JobLease.Successor?
+        if case .assigned(let assignment) = start { successor = .job(lease, assignment: assignment) }
+        let mayContinue: Bool = permitsNext && !isIsolated
+        // After a cancellation, a new offer may have taken the same ID.
+        while case .job(let job, let assignment) = successor, leases[lease.id] === current {
+            current = job
+            leases[lease.id] = job
+            if hasReleasedJobs { job.release() }
+            successor = await job.run(handler, on: assignment) {
+                mayContinue ? await self.isSlotUnwanted : false
+            }
         }
         if isIsolated { Self.suspectSlot.release() }
-        // After a cancellation, a new offer may have taken the same ID.
-        if leases[lease.id] === lease { leases[lease.id] = nil }
-        if let cancelledHandler { await waitOrAbandon(cancelledHandler, of: lease) }
+        if leases[lease.id] === current { leases[lease.id] = nil }
+        if case .cancelledHandler(let task) = successor { await waitOrAbandon(task, of: current) }
         releaseSlot()
     }
+
+    private var isSlotUnwanted: Bool { !isDraining && !slots.hasWaiters }
 
     private func takeSlot(andStart lease: JobLease, decliningSuspect: Bool) async -> JobLease.Start {
         let offer = ObjectIdentifier(lease)

@@ -30,6 +30,8 @@ public final class WorkerSlots: Sendable {
         self.abandonedMax = abandonedMax
     }
 
+    var hasWaiters: Bool { state.withLock { !$0.waiters.isEmpty } }
+
     /// Takes a slot after all earlier callers have received one.
     func acquire() async {
         await withCheckedContinuation { waiter in

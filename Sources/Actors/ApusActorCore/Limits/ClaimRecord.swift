@@ -85,6 +85,15 @@ package struct ClaimRecord: Hashable, Sendable {
         self.number = number
     }
 
+    /// Returns the leased claim of the job that follows this claim's job in the same slot.
+    package func nextJob(at step: String) -> ClaimRecord {
+        var next: ClaimRecord = self
+        next.stage = .leased
+        next.step = step
+        next.job = job.map { JobRecord(secret: $0.secret, number: $0.number + 1) }
+        return next
+    }
+
     /// Adds the slot just granted to `heldSlots` and moves on to the next limit. Returns the demand to send
     /// to that limit, or nil if no limits remain.
     package mutating func advanceToNextLimit() -> LimitDemand? {
@@ -99,11 +108,12 @@ package struct ClaimRecord: Hashable, Sendable {
         static let oneLimit: UInt8 = 1
         static let severalLimits: UInt8 = 2
         static let jobs: UInt8 = 3
+        static let jobNumbers: UInt8 = 4
     }
 
     /// The oldest encoding that can represent the claim.
     private var version: UInt8 {
-        if jobBox != nil { return Version.jobs }
+        if let job { return job.number == 0 ? Version.jobs : Version.jobNumbers }
         return heldSlots.isEmpty && remainingLimits.isEmpty ? Version.oneLimit : Version.severalLimits
     }
 
@@ -117,6 +127,7 @@ package struct ClaimRecord: Hashable, Sendable {
         writer.optional(limitKey) { $0.string($1) }
         writer.varint(number)
         job?.write(to: &writer)
+        if let job, version >= Version.jobNumbers { writer.varint(job.number) }
         guard version >= Version.severalLimits else { return writer.bytes }
         writer.varint(heldSlots.count)
         for slot in heldSlots {
@@ -133,7 +144,7 @@ package struct ClaimRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClaimRecord {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: Version.jobs, of: "step claim")
+        let version = try reader.expect(version: Version.jobNumbers, of: "step claim")
         let stageByte = try reader.byte()
         // Only the encoding that has jobs can contain a leased claim.
         guard let stage = Stage(rawValue: stageByte), stage != .leased || version >= Version.jobs else {
@@ -145,6 +156,9 @@ package struct ClaimRecord: Hashable, Sendable {
             limit: try reader.optional { reader throws(WireError) in try reader.string() },
             number: try reader.varint())
         if version >= Version.jobs { record.job = try JobRecord(from: &reader) }
+        if version >= Version.jobNumbers {
+            record.job?.number = try reader.varint().validatedCounter("a job's number")
+        }
         if version >= Version.severalLimits {
             for _ in 0..<(try reader.count("held limits", limit: LimitRequest.countMax)) {
                 record.heldSlots.append(Slot(key: try reader.string(), number: try reader.varint()))

@@ -4,6 +4,8 @@ import ApusBase
 package struct JobRecord: Hashable, Sendable {
     /// See `Lease.secret`.
     package var secret: String
+    /// See `Lease.jobNumber`. `ClaimRecord` encodes it.
+    package var number: UInt64
     /// The worker that holds the lease. This and the following values are empty until a worker starts the
     /// job.
     package var worker: String = ""
@@ -18,7 +20,10 @@ package struct JobRecord: Hashable, Sendable {
     /// The stream that received the values, and the attempt's ID in that stream.
     package var streamAttempts: [ExactString: Int] = [:]
 
-    package init(secret: String) { self.secret = secret }
+    package init(secret: String, number: UInt64 = 0) {
+        self.secret = secret
+        self.number = number
+    }
 
     /// Whether a restore has ended the lease. It is stored as a period of zero, so that earlier releases let
     /// the lease expire at once.
@@ -56,6 +61,7 @@ package struct JobRecord: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(WireError) {
         secret = try reader.string()
+        number = 0
         worker = try reader.string()
         idempotencyKey = try reader.string()
         attempt = StreamRegistry.Writer(step: try reader.string(), number: try reader.int())

@@ -30,10 +30,12 @@ package enum LimitMessage: Hashable, Sendable {
     case startJob(number: UInt64, worker: String)
     /// Releases a remote step that its worker has finished, or whose attempt has expired.
     case endJob(number: UInt64, JobEnd)
+    /// Reports that a slot's job has succeeded, and that a later step of its run now has the slot.
+    case nextJob(number: UInt64, step: String)
 
     /// The byte that identifies each case in the encoding.
     private enum Tag: UInt8 {
-        case acquire = 1, release, check, demand, redeclare, start, queueJob, startJob, endJob
+        case acquire = 1, release, check, demand, redeclare, start, queueJob, startJob, endJob, nextJob
     }
 
     /// The reply that grants a slot.
@@ -87,6 +89,10 @@ package enum LimitMessage: Hashable, Sendable {
             writer.byte(Tag.endJob.rawValue)
             writer.varint(number)
             writer.byte(end.rawValue)
+        case .nextJob(let number, let step):
+            writer.byte(Tag.nextJob.rawValue)
+            writer.varint(number)
+            writer.string(step)
         case .check(let number):
             writer.byte(Tag.check.rawValue)
             writer.varint(number)
@@ -114,6 +120,7 @@ package enum LimitMessage: Hashable, Sendable {
                 step: try reader.string(), try LimitDemand(from: &reader), secret: try reader.string())
         case .startJob: message = .startJob(number: try reader.varint(), worker: try reader.string())
         case .endJob: message = .endJob(number: try reader.varint(), try reader.tag("job end"))
+        case .nextJob: message = .nextJob(number: try reader.varint(), step: try reader.string())
         }
         try reader.finish()
         return message

@@ -75,6 +75,12 @@ package struct LimitQueue: Sendable {
         return header.declaredRule.isEmpty && header.override.isEmpty && header.pausedUntil == 0
     }
 
+    /// Whether an offer lets its worker start the run's next job without this queue (W231).
+    package var permitsNextJobs: Bool {
+        guard case .offers(let pool) = delivery else { return false }
+        return isUnboundedTask && waitingCount == 0 && !pool.hasUnofferedHolders
+    }
+
     private var hasSteps: Bool { !holders.isEmpty || waitingCount > 0 }
     private var hasUnappliedBacklog: Bool { waiting.backlog.items.changeCount > 0 }
 
@@ -193,6 +199,14 @@ package struct LimitQueue: Sendable {
         holders[id] = entry
         dirtyIDs.append(id)
         delivery.updateWorkers { $0.add(entry) }
+    }
+
+    /// Passes the slot of a successful job to a later step of its run.
+    package mutating func passSlot(_ id: LimitEntry.ID, to step: String, at now: UInt64) {
+        guard let previous = holders[id], previous.step != step else { return }
+        delivery.updateWorkers { $0.recordSuccess(of: previous, at: now) }
+        holders[id]?.step = step
+        dirtyIDs.append(id)
     }
 
     /// Releases a remote step, and cancels its job unless it has finished. A lost worker is also

@@ -65,6 +65,8 @@ package struct WorkerPool: Sendable {
     init(taskName: String) { self.taskName = taskName }
 
     var hasFreeSlot: Bool { !freeWorkers.isEmpty }
+    /// Whether a holder may be waiting for an offer.
+    var hasUnofferedHolders: Bool { !returned.isEmpty || !deferredRetries.isEmpty }
     var deadline: UInt64? { [offerOrder.first?.deadline, reviewTime].compactMap { $0 }.min() }
 
     /// Sets a worker's capacity, or disconnects the worker if `slots` is nil. In both cases, its open offers
@@ -111,6 +113,11 @@ package struct WorkerPool: Sendable {
         let other: String? = withdrawOffer(holder.id)
         if let other, other != worker { events.append((worker: other, event: .cancel(holder, .cancelled))) }
         update(worker) { $0.running.insert(holder.id) }
+    }
+
+    /// Records that a holder's job has succeeded, although its slot stays in use.
+    mutating func recordSuccess(of holder: LimitEntry, at now: UInt64) {
+        if let worker = holder.worker { health.record(.finished, of: holder, on: worker, at: now) }
     }
 
     /// Frees a holder's slot, and cancels its job or offer unless the worker has finished it.

@@ -18,6 +18,8 @@ final class Leases {
         var isOverdue: Bool = false
         /// The attempt's span. It stays open while the actor hibernates.
         var span: TraceSpan?
+        /// Whether the task has been told that this job has taken over a kept slot.
+        fileprivate var isAnnounced: Bool = false
         fileprivate var renewedAt: UInt64 = 0
         fileprivate var progressedAt: UInt64 = 0
 
@@ -68,6 +70,7 @@ final class Leases {
         let state = ensureState(of: claim)
         state.renewedAt = now
         if command.showsProgress { state.progressedAt = now }
+        if case .beat = command { announce(claim) }
         if case .beat(_, let beat) = command, !beat.hasChanges {
             replyWhenCommitted(to: request, with: .success(.done))
             return
@@ -88,6 +91,13 @@ final class Leases {
         } catch {
             throw .hostFailure(error)
         }
+    }
+
+    /// Tells the task the step of a job in a kept slot. A short, successful job saves this message.
+    func announce(_ claim: StepClaim) {
+        guard claim.record.job?.number != 0, let state = claim.jobState, !state.isAnnounced else { return }
+        state.isAnnounced = true
+        partition.claims.addChange(.nextJob, of: claim)
     }
 
     /// Call this before adding work to a claim. A claim that already has work is being delivered.
@@ -221,8 +231,15 @@ extension StepClaim {
         guard let job = record.job, let lease = request.lease, job.secret == lease.secret,
             record.limitKey == ActorAddress.taskKeyPrefix + lease.task
         else { return false }
+        guard lease.jobNumber == job.number || wasStarted(by: request) else { return false }
         if case .start = request, phase == .waitingForLimit { return true }
         return phase == .running && job.worker == lease.worker && !job.isRevoked
+    }
+
+    /// Whether a request repeats the previous job's `finish`, which started this job.
+    func wasStarted(by request: JobRequest) -> Bool {
+        guard case .finish(let lease, _, startsNext: true) = request else { return false }
+        return lease.next.jobNumber == record.job?.number
     }
 }
 

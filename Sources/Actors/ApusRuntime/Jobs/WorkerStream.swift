@@ -20,16 +20,19 @@ final class WorkerStream: @unchecked Sendable {
         self.task = task
     }
 
-    func send(_ event: WorkerPool.Event, to worker: String) {
+    func send(_ event: WorkerPool.Event, to worker: String, permitsNext: Bool = false) {
         switch event {
-        case .offer(let entry): send(.offer, about: entry, to: worker)
+        case .offer(let entry): send(.offer, about: entry, to: worker, permitsNext: permitsNext)
         case .cancel(let entry, let end): send(.cancel, about: entry, to: worker, reason: "\(end)")
         case .disconnect: request.reply(.success(.output(.null)))
         }
     }
 
     /// Sends an event about a job, or queues it until the stream has credit.
-    private func send(_ type: EventType, about entry: LimitEntry, to worker: String, reason: String? = nil) {
+    private func send(
+        _ type: EventType, about entry: LimitEntry, to worker: String, reason: String? = nil,
+        permitsNext: Bool = false
+    ) {
         // Every `queueJob` message has a secret. No worker could start an entry without one, so its offer
         // is left to expire.
         guard let secret = entry.secret else { return }
@@ -38,6 +41,7 @@ final class WorkerStream: @unchecked Sendable {
             $0.type = type.rawValue
             $0.lease = lease.description
             $0.reason = reason
+            $0.next = permitsNext.nilIfFalse
             $0.kind = entry.address.kind.name
             $0.key = entry.address.key.parts
         }

@@ -24,6 +24,8 @@ struct ClaimChanges {
         /// Asks the limit whether it still has the claim's request.
         case check
         case startJob(worker: String)
+        /// Tells the task which step has taken over the slot.
+        case nextJob
         /// Deletes a leased claim, and releases its job and all its slots.
         case endJob(JobEnd, pause: Pause?)
         /// Deletes the claim, and releases its request and all its slots.
@@ -108,6 +110,7 @@ struct ClaimChanges {
             send(.startJob(number: number, worker: worker), to: key)
             startHeldSlots()
             store(claim, in: &body)
+        case .nextJob: send(.nextJob(number: number, step: claim.record.step), to: key)
         case .endJob(let end, let pause):
             send(.endJob(number: number, end), to: key)
             releaseHeldSlots(pause: pause)
@@ -159,7 +162,7 @@ struct ClaimChanges {
         let usesLimitFlow =
             switch message {
             case .demand: true
-            case .acquire, .release, .check, .redeclare, .start, .queueJob, .startJob, .endJob:
+            case .acquire, .release, .check, .redeclare, .start, .queueJob, .startJob, .endJob, .nextJob:
                 wasRequestedInLimitFlow || limit.taskName != nil
             }
         let posted = outbox.post(

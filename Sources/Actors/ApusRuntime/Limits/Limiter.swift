@@ -3,6 +3,7 @@ import ApusBase
 import ApusExecutor
 import ApusProtocol
 import ApusStorage
+import DequeModule
 import Logging
 
 /// Manages the limits whose keys hash to one partition. It stores their queues and sends grants through the
@@ -24,6 +25,8 @@ final class Limiter {
     private var timerDeadline: UInt64?
     /// The position that must be committed before workers receive further events (W230).
     private var workerGatePosition: LogPosition = .zero
+    /// The requests that have bounded a task, with the monotonic times of their replies.
+    private var newBounds: Deque<(request: ShardRequest, time: UInt64)> = []
     /// The number of steps that wait in memory, in all queues.
     private var residentCount: Int = 0
     /// The number of steps that may wait in memory even if other partitions have used up the shard's room.
@@ -58,6 +61,7 @@ final class Limiter {
     func resume() {
         timerDeadline = nil
         armTimer()
+        confirmBounds()
     }
 
     /// Applies a `LimitMessage`. The changes and the new inbox position are written in the same record. If
@@ -107,6 +111,7 @@ final class Limiter {
                 step, rule: demand.rule, cost: LimitDemand.defaultCost, demand: demand, secret: secret)
         case .startJob(let number, let worker): try queue.startJob(id(number), on: worker, at: now)
         case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
+        case .nextJob(let number, let step): queue.passSlot(id(number), to: step, at: now)
         case .redeclare(let number, let demand): try queue.redeclare(id(number), as: demand, at: now)
         case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
         case .start(let number): queue.start(id(number), at: now)
@@ -140,12 +145,35 @@ final class Limiter {
             throw .kindNotFound(address.kind.name, known: Array(shard.kinds.keys))
         }
         guard !partition.isMessagingDamaged else { throw .internalError }
-        if case .action(_, let input) = request.request.operation {
-            try overrideOrReset(input, for: request.request)
+        guard case .action(_, let input) = request.request.operation else {
+            return replyWithState(to: request)
         }
+        try overrideOrReset(input, for: request.request)
+        let boundsTask: Bool = address.taskName != nil && input != .null
+        guard boundsTask, !partition.hold.isActive else { return replyWithState(to: request) }
+        newBounds.append((request, shard.reading.monotonic + KeptSlots.permitMicros))
+        confirmBounds()
+    }
+
+    /// Replies to the requests for new bounds, once all earlier permits have expired (W231).
+    func confirmBounds() {
+        let reading = shard.reading
+        while let (request, time) = newBounds.first {
+            guard time <= reading.monotonic else {
+                let delay: UInt64 = time - reading.monotonic
+                return partition.timers.schedule(
+                    ComponentTimer.newBounds.id, at: reading.wall.rawValue + delay)
+            }
+            newBounds.removeFirst()
+            replyWithState(to: request)
+        }
+    }
+
+    /// The reply is a read, so it also waits for the request's change to commit.
+    private func replyWithState(to request: ShardRequest) {
+        let address: ActorAddress = request.request.target
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
         let document = queue.document(at: now, stepsMax: Self.detailedStepsMax)
-        // The reply is a read of the resulting state, so it also waits for any change above to commit.
         shard.replyToRead(request, with: .success(.document(document)))
     }
 
@@ -330,11 +358,10 @@ final class Limiter {
     private func sendAfterCommit(_ event: WorkerPool.Event, to worker: String, of task: ActorAddress) {
         guard let stream = workerStreams[task]?[worker] else { return }
         if event == .disconnect { removeStream(of: worker, at: task) }
-        guard partition.committedPosition < workerGatePosition else {
-            stream.send(event, to: worker)
-            return
-        }
-        partition.holdUntilCommit(.call { stream.send(event, to: worker) }, at: workerGatePosition)
+        let permitsNext: Bool = queues[task]?.permitsNextJobs == true
+        let send: () -> Void = { stream.send(event, to: worker, permitsNext: permitsNext) }
+        guard partition.committedPosition < workerGatePosition else { return send() }
+        partition.holdUntilCommit(.call(send), at: workerGatePosition)
     }
 
     /// Sets the partition's timer to the earliest deadline of any queue, unless it already fires by then.

@@ -181,6 +181,7 @@ final class StepCapacity {
             deferredStarts.release(upTo: min(roomForChildren, countMax), on: shard)
         }
         while let partition = dirtyPartitions.popLast() {
+            partition.claims.keptSlots.releaseAll()
             partition.claims.recordChanges()
         }
     }

@@ -38,6 +38,9 @@ final class StepClaim {
     var hasFollowers: Bool = false
     /// The pending requests and the deadlines of a remote step's job; nil until a worker needs them.
     var jobState: Leases.JobState?
+    /// When the step that received the claim's slot joined its task's queue, in monotonic microseconds. Nil
+    /// for a claim that was loaded.
+    var queuedAt: UInt64?
     /// Whether the claim belongs in the `ClaimBacklog`, and its place there once it is stored.
     var isPaged: Bool = false
     var place: [UInt8]? { didSet { index?.update(self) } }

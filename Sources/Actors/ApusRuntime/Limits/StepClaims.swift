@@ -24,6 +24,7 @@ final class StepClaims {
     let capacity: StepCapacity
     let inheritedClaims: InheritedClaims = InheritedClaims()
     private(set) lazy var pager: ClaimPager = ClaimPager(partition)
+    let keptSlots: KeptSlots = KeptSlots()
     /// The claims in memory, in order of arrival. They include all claims of the actors that are in memory.
     private var claimsByActor: [ActorID: ActorClaims] = [:]
     /// The claims that need their step. May contain stale entries.
@@ -77,6 +78,7 @@ final class StepClaims {
     /// Drops all claims from memory and from the shard's counts. The next epoch loads the stored ones.
     func end() {
         inheritedClaims.removeAll()
+        keptSlots.removeAll()
         pager.end()
         for claim in claimsByActor.values.lazy.flatMap({ $0.all() }) { capacity.move(claim, to: .removed) }
         claimsByActor = [:]
@@ -103,7 +105,10 @@ final class StepClaims {
                 limit: requests.first?.key))
         claim.record.remainingLimits = Array(requests.dropFirst())
         if let limit { claim.group = limit.group }
-        if limit?.task != nil { claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor)) }
+        if limit?.task != nil {
+            claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor))
+            claim.queuedAt = shard.reading.monotonic
+        }
         if let first = requests.first {
             addChange(.acquire(claim.record.slotRequest(for: first.demand)), of: claim)
         } else {
@@ -212,7 +217,7 @@ final class StepClaims {
         }
     }
 
-    private func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
+    func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
         if changes.isEmpty { capacity.dirtyPartitions.append(partition) }
         changes.add(change, of: claim)
     }
@@ -238,6 +243,8 @@ final class StepClaims {
     /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
     /// If the claims cannot be read, the position does not advance, and the limiter repeats the response.
     func receive(_ response: ActorMessage, at place: InboxPosition) {
+        // The response may ask about a kept slot, which no claim would confirm.
+        keptSlots.releaseAll()
         do {
             try pager.load(response.actorID)
         } catch {

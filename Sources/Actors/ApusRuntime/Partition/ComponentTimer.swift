@@ -6,6 +6,7 @@ import ApusBase
 /// those are log positions, which never get this large.
 enum ComponentTimer: UInt64 {
     case historyReads = 0xFFFF_FFFF_FFFF_FFF0
+    case newBounds
     case claimPager = 0xFFFF_FFFF_FFFF_FFF8
     case leases, inheritedClaims, storedCalls, claimAudit, claimOffers, limiter, connections
 
@@ -23,6 +24,7 @@ enum ComponentTimer: UInt64 {
         case .historyReads: partition.historyReads.removeExpired()
         case .leases: partition.leases.timerFired()
         case .limiter: partition.limiter.timerFired()
+        case .newBounds: partition.limiter.confirmBounds()
         case .connections: partition.connections.timerFired()
         }
     }

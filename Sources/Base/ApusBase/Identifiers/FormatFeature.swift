@@ -44,6 +44,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case missedTimeFirings
     /// The operation `call-internal`.
     case internalCalls
+    /// A run's next job starts in the slot of its previous one.
+    case nextJobs
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

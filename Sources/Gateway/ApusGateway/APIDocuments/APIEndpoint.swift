@@ -161,6 +161,8 @@ struct APIEndpoint {
         case .finish:
             optional["error"] = .document(JobError.self)
             optional["released"] = .boolean
+            optional["next"] = .boolean
+            output = .document(FinishedJob.self)
         case .blob:
             required["op"] = .named(.literals(["get", "read", "write", "abort"]), "Apus.JobBlobOperation")
             for name in ["bytes", "name", "contentType"] { optional[name] = .string }
@@ -190,6 +192,13 @@ struct APIEndpoint {
 private struct JobAssignment: Codable {
     var input: JSONValue, step: String, attempt: Int, idempotencyKey: String, leaseMs: Int
     var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?, stream: String?
+    /// Only the assignment in a `FinishedJob` has a lease.
+    var lease: String?
+}
+
+/// The output of `job/finish`.
+private struct FinishedJob: Codable {
+    var next: JobAssignment?
 }
 
 private struct JobError: Codable {

@@ -36,5 +36,7 @@ package struct WorkEvent: WireDocument {
     package var key: [String]?
     /// For `cancel`: `cancelled`, `timedOut` or `workerLost`.
     package var reason: String?
+    /// For `offer`: whether the job's `finish` may ask for the run's next job.
+    package var next: Bool?
     package init() {}
 }

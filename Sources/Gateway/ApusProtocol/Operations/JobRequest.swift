@@ -8,7 +8,8 @@ package enum JobRequest: Hashable, Sendable {
     /// workers is rejected with `lease.suspect` instead, so that the worker can isolate it first.
     case start(Lease, declinesSuspect: Bool = false)
     case beat(Lease, Beat)
-    case finish(Lease, Outcome)
+    /// Ends an attempt. With `startsNext`, the response may assign the run's next job to the same slot.
+    case finish(Lease, Outcome, startsNext: Bool = false)
     case blob(Lease, BlobRequest)
 
     /// The changes that accompany the renewal of a lease.
@@ -67,7 +68,7 @@ package enum JobRequest: Hashable, Sendable {
             #","values":[50],"offset":0,"checkpoint":50,"progress":true,"leaseMs":30000"#
         ) { .beat($0, try Beat($1)) },
         define("finish", "End a job with an `output`, an `error` or `released`", #","output":1"#) {
-            .finish($0, try Outcome($1))
+            .finish($0, try Outcome($1), startsNext: try $1.flag("next") ?? false)
         },
         define(
             "blob", "Read or write a blob of a job",
@@ -109,7 +110,7 @@ package enum JobRequest: Hashable, Sendable {
     package var lease: Lease? {
         switch self {
         case .work: nil
-        case .start(let lease, _), .beat(let lease, _), .finish(let lease, _), .blob(let lease, _): lease
+        case .start(let lease, _), .beat(let lease, _), .finish(let lease, _, _), .blob(let lease, _): lease
         }
     }
 
@@ -125,8 +126,9 @@ package enum JobRequest: Hashable, Sendable {
                     "checkpoint": beat.checkpoint?.verbatim, "progress": beat.isProgress.nilIfFalse,
                     "leaseMs": beat.leaseMillis,
                 ]
-            case .finish(_, .output(let output)): ["output": output.verbatim]
-            case .finish(_, .error(let type, let message, let isRetryable, let delay, let traceback)):
+            case .finish(_, .output(let output), let startsNext):
+                ["output": output.verbatim, "next": startsNext.nilIfFalse]
+            case .finish(_, .error(let type, let message, let isRetryable, let delay, let traceback), _):
                 [
                     "error": [
                         "type": type, "message": message, "retryable": isRetryable, "retryAfterMs": delay,
@@ -134,7 +136,7 @@ package enum JobRequest: Hashable, Sendable {
                     ]
                         as JSONMembers
                 ]
-            case .finish(_, .released): ["released": true]
+            case .finish(_, .released, _): ["released": true]
             case .blob(_, let request):
                 ["op": String(request.definition.name.dropFirst("blob-".count))] + request.members
             }

@@ -8,20 +8,29 @@ package struct Lease: Hashable, Sendable, CustomStringConvertible {
     /// Identifies one entry of a step in the task's queue. It consists of the actor's ID and 128 random bits.
     package let secret: String
     package let worker: String
+    /// The number of jobs that have run in the offer's slot before this one.
+    package let jobNumber: UInt64
 
-    package init(task: String, secret: String, worker: String) {
+    package init(task: String, secret: String, worker: String, jobNumber: UInt64 = 0) {
         self.task = task
         self.secret = secret
         self.worker = worker
+        self.jobNumber = jobNumber
     }
 
     package init?(_ text: String) {
         let parts: [String] = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
-        guard parts.count == 3, parts.allSatisfy(Self.isValid) else { return nil }
-        self.init(task: parts[0], secret: parts[1], worker: parts[2])
+        guard 3...4 ~= parts.count, parts.allSatisfy(Self.isValid) else { return nil }
+        guard let jobNumber: UInt32 = parts.count == 3 ? 0 : UInt32(parts[3]) else { return nil }
+        self.init(task: parts[0], secret: parts[1], worker: parts[2], jobNumber: UInt64(jobNumber))
     }
 
-    package var description: String { "\(task):\(secret):\(worker)" }
+    package var description: String {
+        jobNumber == 0 ? "\(task):\(secret):\(worker)" : "\(task):\(secret):\(worker):\(jobNumber)"
+    }
+
+    /// The lease of the job that follows in the same slot.
+    package var next: Lease { Lease(task: task, secret: secret, worker: worker, jobNumber: jobNumber + 1) }
 
     /// The actor whose step the lease belongs to.
     package var actor: ActorID? { UInt64(secret.prefix { $0 != "-" }).map(ActorID.init) }

@@ -176,4 +176,15 @@ struct WorkerPoolTests {
             claim.stage == .leased && claim.job?.valueCount == 5
                 && claim.encoded() == Array(claimParts.joined()))
     }
+
+    @Test("The encodings of a next job match the golden bytes")
+    func goldenBytesOfNextJobs() throws {
+        let message: LimitMessage = .nextJob(number: 9, step: "s")
+        #expect(
+            try message.encoded() == [1, 10, 9, 1, 115] && LimitMessage.decode(message.encoded()) == message)
+        let head: [UInt8] = [4, 4, 7, 3, 106, 111, 98, 1, 1, 97, 1, 115, 1, 1, 116, 4]
+        let job: [UInt8] = [1, 120, 1, 119, 1, 107, 1, 115, 2, 30, 0, 0, 0, 6]
+        let claim = try ClaimRecord.decode(head + job + [0, 0])
+        #expect(claim.job?.number == 6 && claim.encoded() == head + job + [0, 0])
+    }
 }

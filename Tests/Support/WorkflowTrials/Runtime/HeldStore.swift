@@ -16,6 +16,7 @@ final class HeldStore: HostStore {
         var heldEvents: [PartitionEvent] = []
         var deferredRecords: [SealedRecord] = []
         var commitCount: Int = 0
+        var storableCount: Int = .max
         var holdsDurable = false
         var holdsApplied = false
         var isLowOnDisk = false
@@ -39,6 +40,8 @@ final class HeldStore: HostStore {
     var hasDeferredRecords: Bool { state.withLock { !$0.deferredRecords.isEmpty } }
 
     func setLowOnDisk(_ isLow: Bool) { state.withLock { $0.isLowOnDisk = isLow } }
+    /// Stores only `count` further records, like a replica that has received a part of a commit.
+    func loseRecords(after count: Int) { state.withLock { $0.storableCount = count } }
     func holdDurable() { state.withLock { $0.holdsDurable = true } }
     func holdApplied() { state.withLock { $0.holdsApplied = true } }
 
@@ -133,11 +136,13 @@ final class HeldStore: HostStore {
     }
 
     func append(_ records: [SealedRecord]) {
-        let deferred: [SealedRecord] = state.withLock { held in
+        let stored: [SealedRecord] = state.withLock { held in
             held.commitCount += 1
-            return exchange(&held.deferredRecords, with: [])
+            let storable = records.prefix(held.storableCount)
+            held.storableCount -= storable.count
+            return exchange(&held.deferredRecords, with: []) + storable
         }
-        base.append(deferred + records)
+        base.append(stored)
     }
 
     func appendDeferred(_ records: [SealedRecord]) { state.withLock { $0.deferredRecords += records } }

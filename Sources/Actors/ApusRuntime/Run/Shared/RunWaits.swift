@@ -160,7 +160,7 @@ struct RunWaits {
     func setRunsAhead(_ hasLead: Bool) { shared.waits.runAheadBudget = hasLead ? 4 : 0 }
 
     /// False inside a fork. Branches must resume in record order, which decides a race (W42).
-    private var mayRunAhead: Bool { shared.core.forks.isEmpty && host.isAwake }
+    var mayRunAhead: Bool { shared.core.forks.isEmpty && host.isAwake }
 
     /// Like `afterRecord`, for a worker's result. The run's next operation then shares the result's commit.
     func afterJobRecord(_ then: @escaping () -> Void) {

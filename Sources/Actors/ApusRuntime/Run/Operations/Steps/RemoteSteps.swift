@@ -29,6 +29,7 @@ struct RemoteSteps {
     private var compensations: StepCompensations { StepCompensations(context: context) }
     private var permits: StepPermits { StepPermits(context: context) }
     private var emitter: StepEmitter { StepEmitter(context: context) }
+    private var nextJobs: NextJobs { NextJobs(context: context) }
 
     /// Queues an unfinished step that the code has reached, or reconnects it to the job that a worker runs.
     /// Fails the step without a retry if its input cannot be encoded.
@@ -174,35 +175,50 @@ struct RemoteSteps {
     private func respond(
         to request: ShardRequest, command: JobRequest, for step: StepExecution, claim: StepClaim
     ) {
-        func reply(_ result: Result<ActorReply, ActorError>) {
-            // A discarded activation has stored nothing, so the worker must repeat the request.
-            let outcome = host.commit.isDiscarded ? .failure(.moved) : result
-            claim.partition.leases.replyWhenCommitted(to: request, with: outcome)
-        }
-        do {
+        reply(to: request, of: claim) {
             switch command {
             case .work: throw ActorError.wrongJobTarget
             case .start(let lease, let declinesSuspect):
                 if declinesSuspect, shared.core.isSuspect(step.ticket) { throw ActorError.suspectJob }
                 // A worker repeats this request if it loses the response.
-                if !claim.isLeased { try beginAttempt(of: step, claim: claim, on: lease.worker) }
-                reply(.success(.output(try assignment(for: step, claim: claim))))
+                if !claim.isLeased {
+                    let origin: JobOrigin? = origin(of: step, on: lease.worker)
+                    try beginAttempt(of: step, claim: claim, on: lease.worker, origin: origin)
+                }
+                return .output(.object(try assignment(for: step, claim: claim)))
             case .beat(_, let beat):
                 try store(beat, for: step, claim: claim)
-                reply(.success(.done))
-            case .finish(_, let outcome):
-                try finish(step, claim: claim, with: outcome)
-                reply(.success(.done))
-            case .blob(_, let blobRequest): try perform(blobRequest, for: step, replyingTo: request)
+                return .done
+            case .finish(let lease, _, _) where claim.wasStarted(by: command):
+                return try nextJobs.reply(assigning: step, claim: claim, after: lease)
+            case .finish(let lease, let outcome, let startsNext):
+                let asker: KeptSlots.Asker? = startsNext ? (lease, request) : nil
+                let isKept: Bool = try finish(step, claim: claim, with: outcome, keepingSlotFor: asker)
+                return isKept && !host.commit.isDiscarded ? nil : .done
+            case .blob(_, let blobRequest):
+                try JobBlobs(context: context).perform(blobRequest, for: step, replyingTo: request)
+                return nil
             }
-        } catch {
-            reply(.failure(error as? ActorError ?? .hostFailure(error)))
         }
     }
 
+    /// Replies with the result or the error of `body`, which returns nil if it has passed the request on.
+    func reply(to request: ShardRequest, of claim: StepClaim, _ body: () throws -> ActorReply?) {
+        let result: Result<ActorReply, ActorError>
+        do {
+            guard let reply = try body() else { return }
+            result = .success(reply)
+        } catch {
+            result = .failure(error as? ActorError ?? .hostFailure(error))
+        }
+        // A discarded activation has stored nothing, so the worker must repeat the request.
+        let outcome = host.commit.isDiscarded ? .failure(.moved) : result
+        claim.partition.leases.replyWhenCommitted(to: request, with: outcome)
+    }
+
     /// Leases the step's next attempt to a worker. One record stores the history entry and the claim.
-    private func beginAttempt(of step: StepExecution, claim: StepClaim, on worker: String) throws {
-        let origin = origin(of: step, on: worker)
+    func beginAttempt(of step: StepExecution, claim: StepClaim, on worker: String, origin: JobOrigin?) throws
+    {
         let earlierInput: [UInt8]? = reviewEarlierInput(of: step)
         // The epoch can end while the user's code runs.
         guard claim.phase != .removed else { throw ActorError.moved }
@@ -233,7 +249,7 @@ struct RemoteSteps {
     }
 
     /// Describes a step's next job, or returns nil if the step has no job.
-    private func origin(of step: StepExecution, on worker: String) -> JobOrigin? {
+    func origin(of step: StepExecution, on worker: String) -> JobOrigin? {
         guard let task = step.request.job?.task, let hash = inputHash(of: step) else { return nil }
         let isSingleAttempt = step.request.retry.retries == 0
         let input: [UInt8]? = step.jobInput?.json.bytes
@@ -242,41 +258,19 @@ struct RemoteSteps {
     }
 
     /// Returns the data that a worker needs to run a leased attempt.
-    private func assignment(for step: StepExecution, claim: StepClaim) throws -> Payload {
+    func assignment(for step: StepExecution, claim: StepClaim) throws -> JSONMembers {
         guard let job = claim.record.job else { throw ActorError.leaseLost }
-        return .object([
+        return [
             "input": step.jobInput?.json.verbatim,
             "attempt": job.attempt.number,
             "idempotencyKey": job.idempotencyKey,
             "step": job.attempt.step,
             "leaseMs": job.leaseMillis,
-            "checkpoint": try usableCheckpoint(of: step)?.verbatim,
+            "checkpoint": try JobBlobs(context: context).usableCheckpoint(of: step)?.verbatim,
             "timeoutMs": job.hasTimeout ? job.timeoutMillis : nil,
             "traceparent": claim.jobState?.span?.trace?.traceparent,
             "stream": step.request.job?.progress?.settings.name,
-        ])
-    }
-
-    /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
-    /// the single actor, such a blob is missing, or a later attempt has published it. Logs a warning
-    /// in that case.
-    private func usableCheckpoint(of step: StepExecution) throws -> Payload? {
-        guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
-        for blob in checkpoint.blobs where blob.owner == host.address {
-            if try mayRead(blob: blob.id, in: step) { continue }
-            host.logger.warning(
-                "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
-            )
-            return nil
-        }
-        return checkpoint
-    }
-
-    /// Whether a blob is in the job's input, or the job has written it (W95).
-    private func mayRead(blob id: String, in step: StepExecution) throws -> Bool {
-        if step.jobInput?.blobs[id]?.owner != nil { return true }
-        guard let holder = step.blobHolder else { return false }
-        return try host.blobs.record(of: id)?.holder == holder
+        ]
     }
 
     /// Stores the new values, the lease period and the checkpoint of a beat in one record.
@@ -317,15 +311,21 @@ struct RemoteSteps {
         _ claim: StepClaim, of step: StepExecution, reason: JobEnd, pausingFor delay: Duration? = nil
     ) {
         step.span = claim.jobState?.span.take()
+        // The task must know which step has failed, to offer its retry to another worker.
+        if reason != .finished { claim.partition.leases.announce(claim) }
         var pause: ClaimChanges.Pause?
         if let delay, let key = step.request.limit?.key { pause = (key: key, duration: delay) }
         host.claims?.remove(claim, as: .endJob(reason, pause: pause))
     }
 
     /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
-    private func finish(_ step: StepExecution, claim: StepClaim, with outcome: JobRequest.Outcome) throws {
+    /// - Returns: Whether the slot is kept, in which case `KeptSlots` has the request.
+    private func finish(
+        _ step: StepExecution, claim: StepClaim, with outcome: JobRequest.Outcome,
+        keepingSlotFor asker: KeptSlots.Asker?
+    ) throws -> Bool {
         switch outcome {
-        case .output(let output): try finish(step, claim: claim, output: output)
+        case .output(let output): return try finish(step, claim: claim, output: output, keepingSlotFor: asker)
         case .error(let type, let message, let isRetryable, let retryAfterMillis, let traceback):
             let failure = FailureRecord(workerErrorType: type, message: message)
             let delay: Duration? = retryAfterMillis.map { .milliseconds($0) }
@@ -340,20 +340,26 @@ struct RemoteSteps {
                 of: step, failureType: FailureRecord.interrupted,
                 reason: "the worker stopped during attempt \(step.attempt)")
         }
+        return false
     }
 
     /// Completes a step with its worker's output, or fails the attempt if the output is invalid.
-    private func finish(_ step: StepExecution, claim: StepClaim, output: Payload) throws {
+    private func finish(
+        _ step: StepExecution, claim: StepClaim, output: Payload, keepingSlotFor asker: KeptSlots.Asker?
+    ) throws -> Bool {
         let verdict = try JobOutput(output, of: step, in: host)
         // The epoch can end while the user's decoder runs.
         guard claim.phase != .removed else { throw ActorError.moved }
         switch verdict {
         case .valid(let result):
-            release(claim, of: step, reason: .finished)
+            let isKept: Bool = nextJobs.keepSlotIfPermitted(of: step, claim: claim, for: asker)
+            if !isKept { release(claim, of: step, reason: .finished) }
             complete(step, with: result)
+            return isKept
         case .invalid(let reason):
             release(claim, of: step, reason: .failed)
             failAttempt(of: step, with: .invalidJobOutput(reason), kind: .retryable)
+            return false
         }
     }
 
@@ -427,40 +433,6 @@ struct RemoteSteps {
             shared.core.isChanged = true
         }
         host.record(operations)
-    }
-
-    /// Performs a blob request. A job can access only the blobs in its input and those that it wrote (W95).
-    /// If this method throws, the caller must reply.
-    private func perform(
-        _ blobRequest: BlobRequest, for step: StepExecution, replyingTo request: ShardRequest
-    ) throws {
-        // Only a leased attempt gets here, and each has a holder.
-        guard let holder = step.blobHolder else { throw ActorError.internalError }
-        /// Passes a request to the actor that stores the blob, by default the step's own actor.
-        func forward(_ permitted: BlobRequest, to owner: ActorAddress? = nil) {
-            host.perform(permitted, at: owner) { request.reply($0.map(ActorReply.output)) }
-        }
-        switch blobRequest {
-        case .write(var write):
-            let existing = try host.blobs.record(of: write.id)
-            if let existing, existing.holder != holder { throw ActorError.noBlob(write.id) }
-            write.origin = .attempt(holder: holder)
-            forward(.write(write))
-        case .abort(let id):
-            let isOwnBlob = try host.blobs.record(of: id)?.holder == holder
-            if isOwnBlob {
-                forward(blobRequest)
-            } else {
-                // Ignore a missing or foreign blob, so that an abort can be repeated and reveals nothing.
-                request.reply(.success(.done))
-            }
-        case .get(let id), .read(let id, _, _):
-            guard try mayRead(blob: id, in: step) else { throw ActorError.noBlob(id) }
-            let inputBlob = step.jobInput?.blobs[id]
-            forward(blobRequest, to: inputBlob?.owner)
-        // The worker protocol has no such requests.
-        case .list, .delete: throw ActorError.internalError
-        }
     }
 }
 

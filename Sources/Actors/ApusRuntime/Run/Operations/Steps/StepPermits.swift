@@ -88,6 +88,10 @@ struct StepPermits {
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
             return
         }
+        if step.request.job != nil {
+            let isStarted: Bool = NextJobs(context: context).startIfSlotIsKept(step, at: path)
+            if isStarted { return }
+        }
         let pauseCheck = PausedLimitCheck(context: context)
         let checksPause: Bool = pauseCheck.applies(to: step)
         let hadClaim: Bool =

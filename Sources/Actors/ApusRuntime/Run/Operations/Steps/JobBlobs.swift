@@ -1,0 +1,68 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import Logging
+
+/// Decides which blobs the job of a remote step can access.
+struct JobBlobs {
+    let context: StepContext
+
+    private var host: any RunHost { context.host }
+
+    /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
+    /// the single actor, such a blob is missing, or a later attempt has published it. Logs a warning
+    /// in that case.
+    func usableCheckpoint(of step: StepExecution) throws -> Payload? {
+        guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
+        for blob in checkpoint.blobs where blob.owner == host.address {
+            if try mayRead(blob: blob.id, in: step) { continue }
+            host.logger.warning(
+                "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
+            )
+            return nil
+        }
+        return checkpoint
+    }
+
+    /// Whether a blob is in the job's input, or the job has written it (W95).
+    private func mayRead(blob id: String, in step: StepExecution) throws -> Bool {
+        if step.jobInput?.blobs[id]?.owner != nil { return true }
+        guard let holder = step.blobHolder else { return false }
+        return try host.blobs.record(of: id)?.holder == holder
+    }
+
+    /// Performs a blob request. A job can access only the blobs in its input and those that it wrote (W95).
+    /// If this method throws, the caller must reply.
+    func perform(
+        _ blobRequest: BlobRequest, for step: StepExecution, replyingTo request: ShardRequest
+    ) throws {
+        // Only a leased attempt gets here, and each has a holder.
+        guard let holder = step.blobHolder else { throw ActorError.internalError }
+        /// Passes a request to the actor that stores the blob, by default the step's own actor.
+        func forward(_ permitted: BlobRequest, to owner: ActorAddress? = nil) {
+            host.perform(permitted, at: owner) { request.reply($0.map(ActorReply.output)) }
+        }
+        switch blobRequest {
+        case .write(var write):
+            let existing = try host.blobs.record(of: write.id)
+            if let existing, existing.holder != holder { throw ActorError.noBlob(write.id) }
+            write.origin = .attempt(holder: holder)
+            forward(.write(write))
+        case .abort(let id):
+            let isOwnBlob = try host.blobs.record(of: id)?.holder == holder
+            if isOwnBlob {
+                forward(blobRequest)
+            } else {
+                // Ignore a missing or foreign blob, so that an abort can be repeated and reveals nothing.
+                request.reply(.success(.done))
+            }
+        case .get(let id), .read(let id, _, _):
+            guard try mayRead(blob: id, in: step) else { throw ActorError.noBlob(id) }
+            let inputBlob = step.jobInput?.blobs[id]
+            forward(blobRequest, to: inputBlob?.owner)
+        // The worker protocol has no such requests.
+        case .list, .delete: throw ActorError.internalError
+        }
+    }
+}
