@@ -1,8 +1,10 @@
 """Actor addresses and their form in URLs."""
 
+import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Self
 from urllib.parse import quote
 
@@ -30,6 +32,11 @@ class Address:
         if any(len(part.encode()) > 128 for part in parts):
             raise ValueError(f"a part of the key of {kind} exceeds the limit of 128 bytes")
         return cls(kind, tuple(parts))
+
+    @cached_property
+    def members(self) -> str:
+        """The JSON members that name the actor in a WebSocket frame."""
+        return json.dumps({"kind": self.kind, "key": self.key})[1:-1]
 
     @property
     def path(self) -> str:

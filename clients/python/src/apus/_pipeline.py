@@ -111,8 +111,8 @@ class _Pipeline(asyncio.BufferedProtocol):
     def call(self, actor: Address, action: str, body: bytes) -> asyncio.Future[Frame | None]:
         """The result is `None` if the connection closes first."""
         self._last_id += 1
-        head = {"type": "call", "id": self._last_id, "kind": actor.kind, "key": actor.key, "action": action}
-        self._websocket.send(f'{json.dumps(head)[:-1]},"input":{body.decode()}}}')
+        head = f'"type":"call","id":{self._last_id},{actor.members},"action":"{action}"'
+        self._websocket.send(f'{{{head},"input":{body.decode()}}}')
         call = _PendingCall(self._loop.create_future(), self._loop.time() + REPLY_SECONDS)
         self._pending[self._last_id] = call
         if len(self._pending) == 1:

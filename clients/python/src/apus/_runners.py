@@ -39,12 +39,19 @@ def on_loop(handler: Handler, loop: asyncio.AbstractEventLoop) -> Runner:
         async def bridge(operation: str, members: dict[str, Any]) -> Any:
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call(operation, members), home))
 
-        tasks: list[asyncio.Task[Outcome]] = []
+        tasks: list[asyncio.Task[None]] = []
+
+        def cancelled_before_start(task: asyncio.Task[None]) -> None:
+            exited(b"")
+
+        async def run() -> None:
+            # A callback would need another iteration of the loop to report the outcome.
+            tasks[0].remove_done_callback(cancelled_before_start)
+            exited(await handler.run_async(AsyncJob(assignment, bridge), assignment))
 
         def begin() -> None:
-            tasks.append(loop.create_task(handler.run_async(AsyncJob(assignment, bridge), assignment)))
-            # A task that is cancelled before its first step has no outcome.
-            tasks[0].add_done_callback(lambda task: exited(b"" if task.cancelled() else task.result()))
+            tasks.append(loop.create_task(run()))
+            tasks[0].add_done_callback(cancelled_before_start)
 
         loop.call_soon_threadsafe(begin)
         return lambda: loop.call_soon_threadsafe(lambda: tasks[0].cancel())
