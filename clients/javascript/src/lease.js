@@ -24,6 +24,8 @@ const outputBytesMax = (1 << 20) - (16 << 10)
 const batchBytesMax = 512 << 10
 const batchValuesMax = 1000
 const released = '"released":true'
+/** The beginning of a successful outcome. */
+const outputPrefix = '"output":'
 /** A handler that awaits only its reports lets the event loop run at this interval. */
 const yieldMs = 20
 const threadPeriodMsMin = 100
@@ -81,11 +83,12 @@ export class Lease {
   #threadNotifiedAt = -Infinity
   #beatMs = 0
   #hasTimeout = false
+  #isFinishing = false
   #wake = () => {}
 
   /**
    * @param {Host} host
-   * @param {{ lease: string, kind: string, key: string[] }} offer
+   * @param {{ lease: string, kind: string, key: readonly string[] }} offer
    * @param {(error: unknown, job?: Job) => void} onError
    */
   constructor(host, { lease, kind, key }, onError) {
@@ -99,9 +102,11 @@ export class Lease {
    * Runs the handler of a started job, and reports its outcome. A cancelled handler can exit later.
    * @param {string} task
    * @param {import("../types/index.js").Handler} handler
-   * @param {any} started the result of `start`
+   * @param {any} started the result of `start`, or of the previous job's `run`
+   * @param {() => boolean} wantsNext decides after a success whether to ask for the run's next job
+   * @returns {Promise<any>} the description of that job, if the node has started it
    */
-  async run(task, handler, started) {
+  async run(task, handler, started, wantsNext) {
     this.#hasTimeout = Boolean(started.timeoutMs)
     this.#beatMs = Math.min(started.leaseMs, started.timeoutMs ?? Infinity) / 3
     await this.#postponeThread()
@@ -110,9 +115,30 @@ export class Lease {
     }
     await this.#keep()
     renewWhileBlocked(this.#name)
-    if (!this.#outcome) return
-    await this.#send("finish", this.#outcome).catch(error => this.#isLost
-      || this.#send("finish", this.#failure(error)).catch(() => {}))
+    if (!this.#outcome) return undefined
+    this.#isFinishing = true
+    const members = [this.#outcome]
+    if (this.#outcome.startsWith(outputPrefix) && wantsNext()) members.push('"next":true')
+    try {
+      const response = await this.#send("finish", members.join(","))
+      return response?.next
+    } catch (error) {
+      if (!this.#isLost) await this.#send("finish", this.#failure(error)).catch(() => {})
+      return undefined
+    }
+  }
+
+  /**
+   * Returns the lease of the next job, which inherits a loss or a release that occurred during `finish`.
+   * @param {string} name
+   * @returns {Lease}
+   */
+  successor(name) {
+    const { kind, key } = this.#address
+    const next = new Lease(this.#host, { lease: name, kind, key }, this.#onError)
+    if (this.#isLost) next.lose()
+    else if (this.#cancellation.signal.aborted) next.release()
+    return next
   }
 
   /**
@@ -308,13 +334,24 @@ export class Lease {
       try {
         return (await client.request(this.#address, { type: "call", ...call }, limits)).output
       } catch (error) {
-        // An offer that was withdrawn can return, so only `start` keeps the lease.
-        if (isLoss(error) && operation !== "start" || client.status === "closed") this.lose()
+        if (isLoss(error) && this.#decidesLoss(operation) || client.status === "closed") this.lose()
         if (this.#isLost || !isOutage(error, this.#host)) throw error
       }
       await new Promise(resolve => world.clock.after(1_000, () => resolve(undefined)))
       if (client.status === "denied") client.connect()
     }
+  }
+
+  /**
+   * Whether `lease.lost` in the response to an operation is final.
+   * @param {string} operation
+   * @returns {boolean}
+   */
+  #decidesLoss(operation) {
+    // A successful `finish` ends this lease, but its response can still contain the next job.
+    if (this.#isFinishing) return operation === "finish"
+    // An offer that was withdrawn can return.
+    return operation !== "start"
   }
 
   /** @param {any} error @param {Job} [job] @returns {string} */
@@ -364,7 +401,7 @@ export function isOutage(error, { world }) {
 
 /** @param {unknown} output @returns {string} */
 function success(output) {
-  try { return `"output":${encode(output, outputBytesMax, "output")}` } catch (error) {
+  try { return outputPrefix + encode(output, outputBytesMax, "output") } catch (error) {
     throw new Unretryable(error.message)
   }
 }

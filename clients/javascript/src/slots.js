@@ -12,6 +12,10 @@ export class Slots {
     this.count = count
   }
 
+  get hasWaiters() {
+    return this.#waiters.length > 0
+  }
+
   /** Takes a slot after all earlier callers have received one. @returns {Promise<void>} */
   async acquire() {
     if (this.#used < this.count) this.#used++

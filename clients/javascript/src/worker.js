@@ -18,6 +18,14 @@ const process = /** @type {any} */ (globalThis).process
 /** The workers that a signal stops. @type {Set<Worker>} */
 const signalled = new Set()
 
+/**
+ * The jobs that run in one slot. The node's events name them all by the lease of the first.
+ * @typedef {object} Offer
+ * @property {string} name
+ * @property {Lease} lease the current job
+ * @property {boolean} permitsNext whether `finish` may ask for the run's next job
+ */
+
 const drainAll = () => Promise.allSettled([...signalled].map(worker => worker.stop()))
 
 /** @param {string} signal */
@@ -36,8 +44,8 @@ export class Worker {
   /** @type {NonNullable<import("../types/index.js").WorkOptions["onError"]>} */
   #onError
   #name
-  /** @type {Map<string, Lease>} */
-  #leases = new Map()
+  /** @type {Map<string, Offer>} */
+  #offers = new Map()
   /** The offers that have waited too long for a slot. */
   #blocked = 0
   /** One promise for each occupied slot. @type {Set<Promise<unknown>>} */
@@ -109,9 +117,9 @@ export class Worker {
       this.#stream.abort()
       const finished = Promise.all(this.#jobs)
       await this.#within(drainTimeoutMs, Promise.race([finished, this.#stopped(2)]))
-      for (const lease of this.#leases.values()) lease.release()
+      for (const { lease } of this.#offers.values()) lease.release()
       await this.#within(releaseMs, finished)
-      for (const lease of this.#leases.values()) lease.lose()
+      for (const { lease } of this.#offers.values()) lease.lose()
       removeWorker()
       this.#hasEnded = true
       this.#onEnd()
@@ -174,18 +182,23 @@ export class Worker {
     }
   }
 
-  /** @param {{ type: string, lease: string, kind: string, key: string[], reason?: string }} event */
+  /**
+   * @param {{ type: string, lease: string, kind: string, key: string[], reason?: string,
+   *   next?: boolean }} event
+   */
   #received(event) {
-    const lease = this.#leases.get(event.lease)
+    const known = this.#offers.get(event.lease)
+    const permitsNext = event.next === true
     if (event.type === "cancel") {
-      lease?.lose(event.reason)
-      this.#leases.delete(event.lease)
-    } else if (event.type === "offer" && lease) {
-      lease.offers++
+      known?.lease.lose(event.reason)
+      this.#offers.delete(event.lease)
+    } else if (event.type === "offer" && known) {
+      known.lease.offers++
+      known.permitsNext = permitsNext
     } else if (event.type === "offer") {
-      const offered = new Lease(this.#host, event, this.#onError)
-      this.#leases.set(event.lease, offered)
-      void this.#work(event.lease, offered)
+      const offer = { name: event.lease, lease: new Lease(this.#host, event, this.#onError), permitsNext }
+      this.#offers.set(offer.name, offer)
+      void this.#work(offer)
     }
   }
 
@@ -195,16 +208,21 @@ export class Worker {
     return (this.#blocked > 0 ? this.#jobs.size : this.#slots.count) - this.#lingering
   }
 
+  /** Whether a slot must become free after its job, instead of running the run's next job. */
+  get #isSlotNeeded() {
+    return this.#stops > 0 || this.#slots.hasWaiters
+  }
+
   /** Reconnects if the usable slots have changed. Only the request that opens a stream can carry them. */
   #advertise() {
     if (this.#usableSlots !== this.#advertisedSlots) this.#stream.abort()
   }
 
-  /** @param {string} name @param {Lease} lease */
-  async #work(name, lease) {
-    if (await this.#inSlot(() => this.#attempt(name, lease, true)) !== suspect) return
+  /** @param {Offer} offer */
+  async #work(offer) {
+    if (await this.#inSlot(() => this.#attempt(offer, true)) !== suspect) return
     await suspectSlot.acquire()
-    await this.#inSlot(() => this.#attempt(name, lease, false)).finally(() => suspectSlot.release())
+    await this.#inSlot(() => this.#attempt(offer, false)).finally(() => suspectSlot.release())
   }
 
   /** @param {() => Promise<unknown>} body @returns {Promise<unknown>} */
@@ -227,20 +245,25 @@ export class Worker {
   }
 
   /**
-   * @param {string} name
-   * @param {Lease} lease
+   * Runs the offered job, and then each job that the `finish` of the previous one has started.
+   * @param {Offer} offer
    * @param {boolean} declinesSuspect
    * @returns {Promise<symbol | undefined>} `suspect` if the job must be isolated first
    */
-  async #attempt(name, lease, declinesSuspect) {
-    const started = this.#stops > 0 ? undefined : await lease.start(declinesSuspect)
+  async #attempt(offer, declinesSuspect) {
+    let started = this.#stops > 0 ? undefined : await offer.lease.start(declinesSuspect)
     if (started === suspect) return suspect
-    if (started) await lease.run(this.#task, this.#handler, started)
-    if (this.#leases.get(name) === lease) this.#leases.delete(name)
-    if (await this.#within(slowMs, lease.exited)) return undefined
+    const isIsolated = !declinesSuspect
+    const wantsNext = () => offer.permitsNext && !isIsolated && !this.#isSlotNeeded
+    while (started) {
+      started = await offer.lease.run(this.#task, this.#handler, started, wantsNext)
+      if (started) offer.lease = offer.lease.successor(started.lease)
+    }
+    if (this.#offers.get(offer.name) === offer) this.#offers.delete(offer.name)
+    if (await this.#within(slowMs, offer.lease.exited)) return undefined
     this.#lingering++
     this.#advertise()
-    await this.#waitOrAbandon(lease)
+    await this.#waitOrAbandon(offer.lease)
     this.#lingering--
     return undefined
   }

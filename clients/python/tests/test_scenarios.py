@@ -341,6 +341,20 @@ def test_a_job_that_waits_for_a_shared_slot_moves_to_a_free_worker(fleet: Fleet)
 
 
 @scenario(*ALL)
+def test_a_finish_starts_the_next_job_and_each_job_runs_once(fleet: Fleet) -> None:
+    def has_started_next_jobs() -> bool:
+        run = fleet.begin("nothing", steps=10, retries=0)
+        assert result(run)["attempt"] == 1
+        assert (fleet.count("began", run), run.describe().state["commits"]) == (10, 10)
+        return any(b'"next":{' in data for data in relay.downloads)
+
+    relay = fleet.enter_context(Relay(fleet.node.address))
+    fleet.spawn(relay.url)
+    # On a busy machine, the permit can expire before a job ends.
+    wait_until(has_started_next_jobs)
+
+
+@scenario(*ALL)
 def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
     def copy(content: bytes) -> None:
         parameters = {"name": "a+b &ü.csv"}

@@ -106,6 +106,35 @@ test("a cancelled handler is aborted, and keeps its slot until it returns", asyn
   assert.equal(await output(await start(task, false)), "next")
 })
 
+test("a next job has progress and blobs, and can be cancelled", async context => {
+  let nextJobs = 0
+  class CountingSocket extends WebSocket {
+    /** @param {any[]} parameters */
+    constructor(...parameters) {
+      super(...parameters)
+      this.addEventListener("message", ({ data }) => { nextJobs += Number(data.includes('"next":{')) })
+    }
+  }
+  const counting = createClient(nodes.urls[0], { WebSocket: CountingSocket, token })
+  /** @type {import("../../types/index.js").Job[]} */
+  const waiting = []
+  const task = work(context, async job => {
+    if (job.step === "job-0") return
+    await job.emit(await job.blobs.store("text"), { checkpoint: 1 })
+    waiting.push(job)
+    await once(job.signal, "abort")
+  }, randomUUID(), counting)
+  context.after(() => counting.close())
+  // On a busy machine, the permit can expire before the first job ends.
+  await until("a finish has started the second job", async () => {
+    const run = await start(task, null, { steps: 2, retries: 0 })
+    const job = await until("the second job waits", () => waiting.pop())
+    await run.cancel()
+    await until("the handler is aborted", () => job.signal.aborted)
+    return nextJobs > 0
+  })
+})
+
 test("a job continues through a restart of its node", async context => {
   let [starts, hasRestarted] = [0, false]
   const task = work(context, async job => {

@@ -41,6 +41,8 @@ logger: logging.Logger = logging.getLogger("apus.worker")
 Call: TypeAlias = Callable[[str, dict[str, Any]], Coroutine[Any, Any, Any]]
 # The JSON member of `apus:job-finish` that states how the job ended, such as `"output":1`.
 Outcome: TypeAlias = bytes
+# The beginning of a successful outcome.
+OUTPUT: bytes = b'"output":'
 
 
 class JobCancelled(asyncio.CancelledError):
@@ -68,7 +70,7 @@ class Assignment:
 
     task: str
     actor: Address
-    # The output of `apus:job-start`.
+    # The output of `apus:job-start`, or `next` in the output of `apus:job-finish`.
     document: dict[str, Any]
 
 
@@ -226,7 +228,7 @@ class Handler:
 def success(output: object, declared: Any = Any) -> Outcome:
     try:
         content: bytes = encode(checked(output, declared, "the output"), "the output")
-        return b'"output":' + _within(content, OUTPUT_BYTES_MAX, "output")
+        return OUTPUT + _within(content, OUTPUT_BYTES_MAX, "output")
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
 

@@ -1,4 +1,4 @@
-"""One job, from its offer to its outcome. All of this code runs on the worker's own event loop."""
+"""One job, from its offer to its outcome. This code runs on the worker's own event loop."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ from typing import Any
 from ._address import Address
 from ._codec import encode_with_bytes
 from ._errors import AccessError, ApusError, RequestTimeoutError, UnexpectedResponseError, UnreachableError
-from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
+from ._job import OUTPUT, Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._job_blobs import BlobRoutes
 from ._pipeline import Pipelines
 from ._runners import Runner
@@ -51,22 +51,25 @@ class Lease:
         session: Session,
         pipelines: Pipelines,
         task: str,
-        offer: dict[str, Any],
+        actor: Address,
+        name: str,
         *,
         has_token_function: bool,
     ) -> None:
         self._session: Session = session
         self._pipelines: Pipelines = pipelines
         self._task: str = task
-        self._actor: Address = Address(offer["kind"], tuple(offer["key"]))
-        self._name: str = offer["lease"]
+        self._actor: Address = actor
+        self._name: str = name
         self._member: bytes = b'"lease":' + json.dumps(self._name).encode()
         self._has_token_function: bool = has_token_function
         # Created on first use, because only the garbage collector can free its reference cycle.
         self._blobs: BlobRoutes | None = None
         self._outcome: Outcome | None = None
         self._cancel_handler: Callable[[], object] = lambda: None
-        self._changed: asyncio.Event = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
+        # Completed when a beat or the outcome is due. Each beat replaces it.
+        self._due: asyncio.Future[None] = self._loop.create_future()
         self._batch: _Batch = _Batch()
         self._sending: _Batch = self._batch
         self._offset: int = 0
@@ -74,6 +77,7 @@ class Lease:
         self._progress_sent_at: float = 0
         self._is_cancelled: bool = False
         self._is_lost: bool = False
+        self._is_finishing: bool = False
         self.offers: int = 1
         # After a restore, the node can offer a lease again while its earlier handler still runs.
         self.has_ended: bool = False
@@ -99,39 +103,62 @@ class Lease:
                     logger.error("cannot start %s: %s", self, error)
         if document is None or self._is_lost:
             return None
-        self._beat_seconds = min(document["leaseMs"], document.get("timeoutMs") or document["leaseMs"]) / 3000
         return Assignment(self._task, self._actor, document)
 
-    async def run(self, runner: Runner, assignment: Assignment) -> None:
-        """Runs the handler and reports its outcome. A cancelled handler can exit later."""
-        loop = asyncio.get_running_loop()
+    async def run(
+        self, runner: Runner, assignment: Assignment, wants_next: Callable[[], bool]
+    ) -> Assignment | None:
+        """Runs the handler and reports its outcome. A cancelled handler can exit later.
 
-        def exited(outcome: Outcome) -> None:
-            # The loop is closed if the handler has outlived the worker.
-            with suppress(RuntimeError):
-                loop.call_soon_threadsafe(self._handler_exited, outcome)
-
+        Returns the run's next job if the node has started it. `wants_next` decides whether to ask for it.
+        """
+        document = assignment.document
+        self._beat_seconds = min(document["leaseMs"], document.get("timeoutMs") or document["leaseMs"]) / 3000
         if self._is_cancelled:
             self.exited.set()
         else:
-            self._cancel_handler = runner(assignment, self._call, exited)
+            self._cancel_handler = runner(assignment, self._call, self._post_exit)
         await self._keep()
+        following = await self._finish(wants_next)
         self.has_ended = True
         if self._blobs:
             self._blobs.close()
+        if following is None or self._is_lost:
+            return None
+        return Assignment(self._task, self._actor, following)
+
+    def successor(self, assignment: Assignment) -> "Lease":
+        """Returns the lease of the next job, which inherits a release that occurred during `finish`."""
+        lease = Lease(
+            self._session,
+            self._pipelines,
+            self._task,
+            self._actor,
+            assignment.document["lease"],
+            has_token_function=self._has_token_function,
+        )
+        if self._is_cancelled:
+            lease.release()
+        return lease
 
     async def _keep(self) -> None:
-        """Renews the lease until the job has an outcome, and then reports the outcome."""
-        while not self._is_lost and (self._outcome is None or self._batch.has_data):
+        """Renews the lease until the job has an outcome and all its reports are stored."""
+        while self._needs_beats:
             if not self._batch.has_data:
-                timer = asyncio.get_running_loop().call_later(self._beat_seconds, self._changed.set)
-                await self._changed.wait()
+                timer = self._loop.call_later(self._beat_seconds, self._wake)
+                await self._due
                 timer.cancel()
-            self._changed.clear()
-            if not self._is_lost and (self._outcome is None or self._batch.has_data):
+            if self._needs_beats:
+                self._due = self._loop.create_future()
                 await self._beat()
-        if self._outcome is not None and not self._is_lost:
-            await self._finish(self._outcome)
+
+    @property
+    def _needs_beats(self) -> bool:
+        return not self._is_lost and (self._outcome is None or self._batch.has_data)
+
+    def _wake(self) -> None:
+        if not self._due.done():
+            self._due.set_result(None)
 
     def lose(self) -> None:
         """Cancels the handler, because the node has revoked the lease."""
@@ -151,13 +178,19 @@ class Lease:
             self._is_cancelled = True
             self._cancel_handler()
         self._outcome = self._outcome or outcome
-        for event in (self._batch.settled, self._sending.settled, self._changed):
-            event.set()
+        self._batch.settled.set()
+        self._sending.settled.set()
+        self._wake()
+
+    def _post_exit(self, outcome: Outcome) -> None:
+        """Runs on the handler's thread. The loop is closed if the handler has outlived the worker."""
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._handler_exited, outcome)
 
     def _handler_exited(self, outcome: Outcome) -> None:
         self._outcome = self._outcome or outcome
         self.exited.set()
-        self._changed.set()
+        self._wake()
 
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
@@ -179,7 +212,7 @@ class Lease:
             batch.size += len(members["value"])
         batch.checkpoint = members["checkpoint"] or batch.checkpoint
         if batch.has_data or time.monotonic() - self._progress_sent_at > self._beat_seconds:
-            self._changed.set()
+            self._wake()
         if members["checkpoint"]:
             await batch.settled.wait()
             self._check_running()
@@ -216,12 +249,22 @@ class Lease:
                 logger.warning("cannot renew the lease of %s: %s", self, error)
         batch.settled.set()
 
-    async def _finish(self, outcome: Outcome, *, is_last_try: bool = False) -> None:
+    async def _finish(self, wants_next: Callable[[], bool]) -> dict[str, Any] | None:
+        """Reports the outcome, and returns the document of the next job, if there is one."""
+        if self._outcome is None or self._is_lost:
+            return None
+        self._is_finishing = True
+        members = [self._outcome]
+        if self._outcome.startswith(OUTPUT) and wants_next():
+            members.append(b'"next":true')
         try:
-            await self._send("finish", outcome)
+            response: dict[str, dict[str, Any]] = await self._send("finish", *members)
+            return response.get("next")
         except ApusError as error:
-            if not is_lease_lost(error) and not is_last_try:
-                await self._finish(failure(error, self), is_last_try=True)
+            if not is_lease_lost(error):
+                with suppress(ApusError):
+                    await self._send("finish", failure(error, self))
+            return None
 
     async def _fetch(self, operation: str, body: bytes, *, may_pipeline: bool) -> Any:
         reply = await self._pipelines.fetch(self._actor, operation, body) if may_pipeline else None
@@ -238,8 +281,7 @@ class Lease:
             try:
                 return await self._fetch(operation, body, may_pipeline=may_pipeline)
             except ApusError as error:
-                # An offer that was withdrawn can return, so only `start` keeps the lease.
-                if is_lease_lost(error) and operation != "start":
+                if is_lease_lost(error) and self._decides_loss(operation):
                     self.lose()
                 is_outage = isinstance(error, RequestTimeoutError | UnreachableError)
                 if error.code == "unauthenticated" and self._has_token_function:
@@ -250,7 +292,8 @@ class Lease:
                 elif isinstance(error, AccessError | UnexpectedResponseError):
                     if isinstance(error, UnexpectedResponseError):
                         # This renews the lease, and waits for as long as the proxy rejects every request.
-                        await self._send("beat", may_pipeline=False)
+                        with suppress(ApusError):
+                            await self._send("beat", may_pipeline=False)
                     rejections += 1
                     is_outage = rejections <= REJECTION_SECONDS
                 if not is_outage and error.group not in ("cluster", "internal", "node"):
@@ -258,3 +301,11 @@ class Lease:
                 logger.warning("%s waits for a node: %s", self, error)
             await asyncio.sleep(1)
         raise lease_lost()
+
+    def _decides_loss(self, operation: str) -> bool:
+        """Whether `lease.lost` in the response to an operation is final."""
+        if self._is_finishing:
+            # A successful `finish` ends this lease, but its response can still contain the next job.
+            return operation == "finish"
+        # An offer that was withdrawn can return.
+        return operation != "start"

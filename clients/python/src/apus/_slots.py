@@ -13,5 +13,14 @@ class Slots:
             raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {count!r}")
         self.count: int = count
         self._free: asyncio.Semaphore = asyncio.Semaphore(count)
+        # The number of offers, of any task, that wait for a slot.
+        self._waiting: int = 0
         # The event loop of only one worker may use the semaphore.
         self._worker: object = None
+
+    async def _acquire(self) -> None:
+        self._waiting += 1
+        try:
+            await self._free.acquire()
+        finally:
+            self._waiting -= 1

@@ -60,6 +60,18 @@ class Capacity:
     runner: Runner | Processes
 
 
+@dataclass
+class _Offer:
+    """The jobs that run in one slot. The node's events name them all by the lease of the first."""
+
+    name: str
+    # The current job.
+    lease: Lease
+    # Whether `finish` may ask for the run's next job.
+    permits_next: bool
+    is_suspect: bool = False
+
+
 class Subscription:
     def __init__(self, task: str, capacity: Capacity, link: Link) -> None:
         self._task: str = task
@@ -78,7 +90,7 @@ class Subscription:
         self._unstarted: set[asyncio.Task[Any]] = set()
         self._is_draining: bool = False
         self._has_connected: bool = False
-        self._leases: dict[str, Lease] = {}
+        self._offers: dict[str, _Offer] = {}
         self.jobs: set[asyncio.Task[None]] = set()
 
     async def listen(self) -> None:
@@ -107,8 +119,8 @@ class Subscription:
         return self._occupied > 0 or not all(lease.exited.is_set() for lease in self._abandoned)
 
     def release(self) -> None:
-        for lease in self._leases.values():
-            lease.release()
+        for offer in self._offers.values():
+            offer.lease.release()
 
     async def _receive_forever(self) -> None:
         pause, logged, rejected_at = FIRST_PAUSE_SECONDS, "", math.inf
@@ -164,61 +176,86 @@ class Subscription:
             actor = f"{event.get('kind')} {'/'.join(event.get('key', ()))}"
             reason = CANCEL_REASONS.get(event.get("reason", ""), "see `apus runs show`")
             logger.warning("the job of task %s for %s was cancelled: %s", self._task, actor, reason)
-            if lease := self._leases.pop(name, None):
-                lease.lose()
-        elif event["type"] == "offer" and name in self._leases and not self._leases[name].has_ended:
-            self._leases[name].offers += 1
-        elif event["type"] == "offer" and not self._is_draining:
+            if offer := self._offers.pop(name, None):
+                offer.lease.lose()
+        elif event["type"] == "offer":
+            self._offered(name, event)
+
+    def _offered(self, name: str, event: dict[str, Any]) -> None:
+        permits_next = event.get("next") is True
+        known = self._offers.get(name)
+        if known and not known.lease.has_ended:
+            known.lease.offers += 1
+            known.permits_next = permits_next
+        elif not self._is_draining:
             link = self._link
-            self._leases[name] = Lease(
-                link.session, link.pipelines, self._task, event, has_token_function=link.has_token_function
+            actor = Address(event["kind"], tuple(event["key"]))
+            lease = Lease(
+                link.session,
+                link.pipelines,
+                self._task,
+                actor,
+                name,
+                has_token_function=link.has_token_function,
             )
-            job = asyncio.create_task(self._work(name, self._leases[name]))
+            offer = self._offers[name] = _Offer(name, lease, permits_next)
+            job = asyncio.create_task(self._work(offer))
             self.jobs.add(job)
             self._unstarted.add(job)
 
-    async def _work(self, name: str, lease: Lease) -> None:
+    async def _work(self, offer: _Offer) -> None:
         job = _current_task()
         try:
-            await self._attempt(lease, declines_suspect=True)
+            await self._attempt(offer)
         except SuspectJob:
-            logger.warning("%s has lost several workers, so it runs apart from other such jobs", lease)
+            logger.warning("%s has lost several workers, so it runs apart from other such jobs", offer.lease)
+            offer.is_suspect = True
             self._unstarted.add(job)
             async with self._link.suspect_slot:
-                await self._attempt(lease, declines_suspect=False)
+                await self._attempt(offer)
         finally:
             self.jobs.discard(job)
             self._unstarted.discard(job)
-            if self._leases.get(name) is lease:
-                del self._leases[name]
+            if self._offers.get(offer.name) is offer:
+                del self._offers[offer.name]
 
-    async def _attempt(self, lease: Lease, *, declines_suspect: bool) -> None:
-        await self._occupy_slot(lease)
+    async def _attempt(self, offer: _Offer) -> None:
+        await self._occupy_slot(offer.lease)
         try:
             runner = self._capacity.runner
             if isinstance(runner, Processes):
-                await self._run_in_process(lease, runner, declines_suspect=declines_suspect)
+                await self._run_in_process(offer, runner)
             else:
-                await self._run(lease, runner, declines_suspect=declines_suspect)
+                await self._run(offer, runner)
         finally:
             self._free_slot()
 
-    async def _run_in_process(self, lease: Lease, processes: Processes, *, declines_suspect: bool) -> None:
+    async def _run_in_process(self, offer: _Offer, processes: Processes) -> None:
+        """A process ends only with a failed or cancelled job, so it can run each next job."""
         async with AsyncExitStack() as stack:
-            with self._listed_if_slow(lease, self._withheld):
+            with self._listed_if_slow(offer.lease, self._withheld):
                 runner = await stack.enter_async_context(processes.reserve())
-            await self._run(lease, runner, declines_suspect=declines_suspect)
+            await self._run(offer, runner)
 
-    async def _run(self, lease: Lease, runner: Runner, *, declines_suspect: bool) -> None:
+    async def _run(self, offer: _Offer, runner: Runner) -> None:
+        """Runs the offered job, and then each job that the `finish` of the previous one has started."""
         self._unstarted.discard(_current_task())
-        assignment = None if self._is_draining else await lease.start(declines_suspect=declines_suspect)
-        if assignment is None:
+        if self._is_draining:
             return
-        with self._watched(assignment):
-            await lease.run(runner, assignment)
-            if not lease.exited.is_set():
-                with self._listed_if_slow(lease, self._withheld):
-                    await self._wait_or_abandon(lease)
+        assignment = await offer.lease.start(declines_suspect=not offer.is_suspect)
+        while assignment:
+            lease = offer.lease
+            with self._watched(assignment):
+                assignment = await lease.run(runner, assignment, lambda: self._wants_next(offer))
+                if not lease.exited.is_set():
+                    with self._listed_if_slow(lease, self._withheld):
+                        await self._wait_or_abandon(lease)
+            if assignment:
+                offer.lease = lease.successor(assignment)
+
+    def _wants_next(self, offer: _Offer) -> bool:
+        is_slot_needed = self._is_draining or self._capacity.slots._waiting > 0
+        return offer.permits_next and not offer.is_suspect and not is_slot_needed
 
     def _watched(self, assignment: Assignment) -> AbstractContextManager[None]:
         timeout = assignment.document.get("timeoutMs")
@@ -227,9 +264,9 @@ class Subscription:
         return self._link.watchdog.watching(max(timeout, assignment.document["leaseMs"]) / 1000)
 
     async def _occupy_slot(self, lease: Lease) -> None:
-        free = self._capacity.slots._free
-        with self._listed_if_slow(lease, self._blocked) if free.locked() else nullcontext():
-            await free.acquire()
+        slots = self._capacity.slots
+        with self._listed_if_slow(lease, self._blocked) if slots._free.locked() else nullcontext():
+            await slots._acquire()
             self._occupied += 1
         self._advertise()
 
