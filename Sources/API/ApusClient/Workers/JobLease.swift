@@ -46,6 +46,7 @@ final class JobLease: Sendable {
     private let offerCount: Atomic<Int> = Atomic(1)
     private let connection: ApusConnection
     private let isLost: Atomic<Bool> = Atomic(false)
+    private let isFinishing: Atomic<Bool> = Atomic(false)
     private let hasHandlerExited: Atomic<Bool> = Atomic(false)
     /// The first element ends the job; later ones are ignored.
     private let ends: (stream: AsyncStream<End>, continuation: AsyncStream<End>.Continuation) =
@@ -91,7 +92,7 @@ final class JobLease: Sendable {
             let beat: JobRequest = .beat(id, JobRequest.Beat())
             let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
             connection.submit(actor, call, timeout: max(period, .seconds(5))) { result in
-                if case .failure(.actor(.leaseLost)) = result { self.lose() }
+                if case .failure(.actor(.leaseLost)) = result { self.loseUnlessFinishing() }
             }
         }
     }
@@ -113,6 +114,7 @@ final class JobLease: Sendable {
 
     /// Reports the outcome. If the node rejects it, for example as too large, the step fails without a retry.
     private func finish(with outcome: JobRequest.Outcome, startsNext: Bool) async -> Payload? {
+        isFinishing.store(true, ordering: .relaxed)
         do {
             return try await send(.finish(id, outcome, startsNext: startsNext))
         } catch let rejection as ActorError {
@@ -132,6 +134,11 @@ final class JobLease: Sendable {
     func lose() {
         isLost.store(true, ordering: .relaxed)
         ends.continuation.yield(.leaseLost)
+    }
+
+    /// A `finish` ends the lease for the job's other requests, but must be repeated until it has a response.
+    private func loseUnlessFinishing() {
+        if !isFinishing.load(ordering: .relaxed) { lose() }
     }
 
     /// Cancels the handler, and returns the job to the node unless it has an outcome.
@@ -168,7 +175,7 @@ final class JobLease: Sendable {
                 case .actor(.leaseLost):
                     // An offer that was withdrawn can return, so only `start` keeps the lease.
                     if case .start = request { throw CancellationError() }
-                    lose()
+                    loseUnlessFinishing()
                     throw CancellationError()
                 case .actor(let rejection) where isOutage(rejection): break
                 case .timedOut, .tooManyRequests, .unexpectedReply: break
