@@ -28,6 +28,7 @@ extension StepAttempt {
         package var measuredAt: ContinuousClock.Instant?
         /// Whether the step has no rollback, and is none.
         package var isPlainStep: Bool = false
+        package var isRollback: Bool = false
         package var isIrreversible: Bool = false
         /// Whether the attempt of an irreversible step must not perform its effect.
         package var onlyLooksUp: Bool = false
@@ -41,7 +42,7 @@ extension StepAttempt {
         package var hasUnknownOutcome: Bool = false
         /// Whether a service has executed a request with an idempotency key.
         package var hasExecuted: Bool = false
-        /// The reason why a request was not sent again. It leaves the step in doubt, whatever the code does.
+        /// The reason why a request was not sent. It leaves the step in doubt, whatever the code does.
         package var refusal: Unretryable?
         /// Set if the attempt is in the `lookUp` of an irreversible step, or has ended there.
         package var lookUp: LookUp?

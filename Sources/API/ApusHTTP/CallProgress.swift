@@ -45,10 +45,11 @@ struct CallProgress: Sendable {
     }
 
     /// Throws if the service may have forgotten the key of an earlier request. An irreversible step has its
-    /// own `keyLifetime`.
+    /// own `keyLifetime`, and a rollback is retried until it succeeds.
     func checkKey(of call: HTTPCall) throws(Unretryable) {
-        guard needsConclusiveResponse, !isExecuted, let attempt = StepAttempt.current,
-            !attempt.facts.isIrreversible, attempt.stepAge > .seconds(Self.keyLifetimeHours * 3_600)
+        guard identifiesEffect, followsUnknownOutcome, !isExecuted, let attempt = StepAttempt.current,
+            !attempt.facts.isIrreversible, !attempt.facts.isRollback,
+            attempt.stepAge > .seconds(Self.keyLifetimeHours * 3_600)
         else { return }
         let key: String = call[header: "Idempotency-Key"].map { "the key \($0)" } ?? "its key"
         let refusal = Unretryable(

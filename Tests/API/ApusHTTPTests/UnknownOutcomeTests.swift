@@ -19,6 +19,7 @@ private struct Transfer: DurableActor {
     var isReversible: Bool = false
     var isIrreversible: Bool = false
     var body: Body = { _ in }
+    var rollback: Body = { _ in }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let retry = RetryPolicy(retries: nil, initial: .hours(1), factor: 1, cap: .hours(1))
@@ -36,7 +37,8 @@ private struct Transfer: DurableActor {
         }
         try await workflow.reversible("pay", input: url, retry: retry) { [body] url, _ in
             try await body(url)
-        } rollback: { _, _ in
+        } rollback: { [rollback] url, _ in
+            try await rollback(url)
         }
     }
 }
@@ -72,7 +74,7 @@ struct UnknownOutcomeTests {
     /// Returns the run's status after `hours`, or `inDoubt`, and the requests that the bank has received.
     private func pay(
         _ statuses: [Int], hours: Int = 5, isReversible: Bool = false, isIrreversible: Bool = false,
-        body: @escaping Transfer.Body = post,
+        body: @escaping Transfer.Body = post, rollback: @escaping Transfer.Body = { _ in },
         then next: (TestNode<Transfers>) async throws -> Void = { _ in }
     ) async throws -> (status: String, requests: [StubRequest]) {
         let bank = Bank(statuses)
@@ -81,7 +83,8 @@ struct UnknownOutcomeTests {
             try await bank.respond(to: $1)
         } _: { server in
             let transfer = Transfer(
-                url: server.url, isReversible: isReversible, isIrreversible: isIrreversible, body: body)
+                url: server.url, isReversible: isReversible, isIrreversible: isIrreversible, body: body,
+                rollback: rollback)
             let node = try await TestNode(Transfers(transfer: transfer), timeout: .seconds(120))
             try await node.client.transfer("a").create()
             try await node.advance(by: .hours(hours) + .minutes(1))
@@ -170,6 +173,25 @@ struct UnknownOutcomeTests {
             [504, 429], hours: 30, body: wrapsErrors ? wrapping : Self.post)
         #expect(status == "inDoubt")
         #expect((24...25).contains(requests.count))
+    }
+
+    @Test(
+        "A reversible step with an expired key is in doubt, and is reversed only if an operator fails it",
+        arguments: [
+            (nil, "inDoubt"), (Steering.completeStep("pay"), "completed"),
+            (Steering.failStep("pay"), "failed"),
+        ] as [(Steering?, String)])
+    func reversibleStepKeepsExpiredKey(command: Steering?, expected: String) async throws {
+        let (status, requests) = try await pay(
+            [504] + Array(repeating: 429, count: 24) + [201], hours: 30, isReversible: true,
+            rollback: { try await HTTP.post($0 + "/refund") },
+            then: { node in
+                if let command { try await node.client.transfer("a").steer(command) }
+                try await node.advance(by: .hours(1))
+            })
+        #expect(status == expected)
+        #expect((24...25).contains(requests.count { $0.target == "/pay" }))
+        #expect(requests.contains { $0.target == "/refund" } == (expected == "failed"))
     }
 
     @Test("A request that was never executed is sent after 24 hours")

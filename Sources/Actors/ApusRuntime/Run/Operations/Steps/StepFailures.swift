@@ -27,6 +27,11 @@ struct StepFailures {
     func attemptThrew(_ step: StepExecution, error: any Error, after requests: StepAttempt.Requests) {
         shared.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
+        // A rollback cannot settle a refusal, because the service may have forgotten the key to reverse.
+        if requests.refusal != nil, !step.request.isRollback {
+            StepDoubts(context: context).begin(step, because: failure.message)
+            return
+        }
         let advice = (error as? any RetryAdvising).map { error in
             host.runUserCode(.value) { error.retryAdvice }
         }
