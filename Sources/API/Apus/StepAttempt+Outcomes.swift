@@ -56,8 +56,8 @@ extension StepAttempt {
     /// Whether an earlier attempt of this step may have taken effect.
     ///
     /// It is true after a timeout, a crash or a move. With `ApusHTTP`, it is also true after a broken
-    /// connection, a 5xx status, and a successful request of an attempt that failed later. A client for
-    /// another protocol can use it to look for the effect before it repeats a request.
+    /// connection, the statuses 301, 302, 408 and 5xx, and a successful request of an attempt that failed
+    /// later. A client for another protocol can use it to look for the effect before it repeats a request.
     public var followsUnknownOutcome: Bool { facts.followsUnknownOutcome }
 
     /// When the step's first attempt began, or when an operator last repeated the step while it was in doubt.

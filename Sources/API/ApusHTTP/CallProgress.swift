@@ -41,7 +41,21 @@ struct CallProgress: Sendable {
 
     /// Whether the call may have taken effect, given the status of its last response.
     func mayHaveEffect(despite status: Int) -> Bool {
-        !hasSafeMethod && (isExecuted || wasResent || status >= 500)
+        !hasSafeMethod && (isExecuted || wasResent || Self.leavesOutcomeUnknown(status))
+    }
+
+    /// Whether a status outside 2xx can follow the request's execution. A gateway may send 408 for its own
+    /// timeout.
+    private static func leavesOutcomeUnknown(_ status: Int) -> Bool {
+        status >= 500 || status == 408 || isAmbiguousRedirect(status)
+    }
+
+    /// Services use these statuses both for a moved endpoint and, like 303, for the address of a result.
+    private static func isAmbiguousRedirect(_ status: Int) -> Bool { status == 301 || status == 302 }
+
+    /// Whether a status that is not retried must not fail the step either.
+    func forbidsFailure(after status: Int) -> Bool {
+        isBeyondFailure || (isGuarded && Self.isAmbiguousRedirect(status))
     }
 
     /// Throws if the service may have forgotten the key of an earlier request. An irreversible step has its
@@ -67,7 +81,7 @@ struct CallProgress: Sendable {
         if 200..<300 ~= status || status == 303 {
             isExecuted = true
             if identifiesEffect { StepAttempt.current?.updateRequests { $0.hasExecuted = true } }
-        } else if status >= 500 {
+        } else if Self.leavesOutcomeUnknown(status) {
             StepAttempt.current?.updateRequests { $0.hasUnknownOutcome = true }
         }
     }

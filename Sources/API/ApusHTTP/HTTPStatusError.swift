@@ -76,7 +76,9 @@ extension HTTPStatusError: OutcomeReporting {
         answer.progress?.mayHaveEffect(despite: status) ?? (status >= 500)
     }
 
-    package var leavesStepInDoubt: Bool { answer.progress?.isBeyondFailure == true && retryAdvice == .never }
+    package var leavesStepInDoubt: Bool {
+        answer.progress?.forbidsFailure(after: status) == true && retryAdvice == .never
+    }
 }
 
 extension HTTPStatusError: SummarizedError {

@@ -102,7 +102,8 @@ struct UnknownOutcomeTests {
         "An irreversible step fails only after a rejection, and otherwise looks up its request without a key",
         arguments: [
             ([402], "failed"), ([Bank.reshaped, 200], "completed"), ([503, 402, 404, 200], "completed"),
-            ([Bank.lost, 401, 402, 204], "inDoubt"),
+            ([Bank.lost, 401, 402, 204], "inDoubt"), ([302, 200], "completed"),
+            ([408, 401, 402, 200], "completed"),
         ])
     func irreversibleStepFindsOut(statuses: [Int], expected: String) async throws {
         let (status, requests) = try await pay(statuses, isIrreversible: true)
@@ -112,7 +113,7 @@ struct UnknownOutcomeTests {
 
     @Test(
         "An executed request with an unusable response is in doubt",
-        arguments: [[Bank.reshaped], [303, 404]])
+        arguments: [[Bank.reshaped], [303, 404], [301], [302]])
     func unusableResponseIsInDoubt(statuses: [Int]) async throws {
         let (status, requests) = try await pay(statuses)
         #expect(status == "inDoubt")
@@ -140,6 +141,7 @@ struct UnknownOutcomeTests {
     @Test("An inconclusive status is retried only after an unknown outcome", arguments: [401, 403, 404])
     func inconclusiveStatusIsRetried(rejection: Int) async throws {
         #expect(try await pay([Bank.lost, rejection, rejection, 201]).status == "completed")
+        #expect(try await pay([408, rejection, 201]).status == "completed")
         #expect(try await pay([429, rejection, 201]).status == "failed")
     }
 
