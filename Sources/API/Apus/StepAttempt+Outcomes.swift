@@ -42,10 +42,22 @@ extension StepAttempt {
         package var hasUnknownOutcome: Bool = false
         /// Whether a service has executed a request with an idempotency key.
         package var hasExecuted: Bool = false
-        /// The reason why a request was not sent. It leaves the step in doubt, whatever the code does.
+        /// The reason why a request was not sent. Whatever the code does, it leaves the step in doubt, or
+        /// the rollback owed.
         package var refusal: Unretryable?
         /// Set if the attempt is in the `lookUp` of an irreversible step, or has ended there.
         package var lookUp: LookUp?
+        /// The request that holds the step's key, for each scope in which a service compares keys.
+        package var keyHolders: [String: KeyHolder] = [:]
+    }
+
+    /// A request that carries the step's key, and is in progress or has been executed.
+    package struct KeyHolder: Sendable {
+        package let requestHash: Int
+        /// The number of calls that hold the key for this request.
+        package var callCount: Int = 0
+
+        package init(requestHash: Int) { self.requestHash = requestHash }
     }
 
     package enum LookUp: Sendable {

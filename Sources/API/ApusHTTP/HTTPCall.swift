@@ -35,6 +35,8 @@ public struct HTTPCall: Sendable {
     ///
     /// Only a request with an idempotent method, such as `GET`, `PUT` or `DELETE`, is ever resent.
     public var allowsResending = true
+    /// Whether different requests may carry the step's key, because they are rounds of one operation.
+    package var mayShareIdempotencyKey: Bool = false
 
     /// Creates a request without sending it.
     public init(

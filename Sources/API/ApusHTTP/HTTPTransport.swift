@@ -40,7 +40,10 @@ package final class HTTPTransport: Sendable {
     /// Sends a call and returns when the head of the final response has arrived.
     func open(_ call: HTTPCall) async throws -> HTTPStream {
         var progress = CallProgress(call)
+        var claim: KeyClaim?
+        defer { if !progress.isExecuted { claim?.release() } }
         do {
+            claim = try KeyClaim(call)
             return try await followRedirects(of: call, progress: &progress)
         } catch {
             throw progress.error(from: error)

@@ -19,9 +19,11 @@ struct CallTests {
     func writesCarryIdempotencyKey() async throws {
         try await withMockServices { world, url in
             let attempt = StepAttempt(run: [1], path: HistoryPath([.name("charge")]), number: 1)
-            let task = StepAttempt.run(attempt) {
+            let post = StepAttempt.run(attempt) { Task { try await HTTP.post(url + "/a", json: Order()) } }
+            let first: Answer = try await post.value.json()
+            let retry = StepAttempt(run: [1], path: HistoryPath([.name("charge")]), number: 2)
+            let task = StepAttempt.run(retry) {
                 Task {
-                    let first: Answer = try await HTTP.post(url + "/a", json: Order()).json()
                     let again: Answer = try await HTTP.patch(url + "/a", json: Order()).json()
                     #expect(first.id == again.id)
                     try await HTTP.post(url + "/b", headers: ["idempotency-key": "own"])

@@ -120,6 +120,37 @@ struct UnknownOutcomeTests {
         #expect(requests.count { $0.method == "POST" } == 1)
     }
 
+    private static let payTwo: Transfer.Body = { url in
+        for name in ["ada", "bob"] { _ = try? await HTTP.post(url + "/pay", json: name) }
+    }
+
+    @Test("A different request under the step's key is not sent, and nothing is reversed", arguments: 0..<3)
+    func secondRequestIsRefused(form: Int) async throws {
+        let (status, requests) = try await pay(
+            [200], isReversible: form == 1, isIrreversible: form == 2, body: Self.payTwo, rollback: Self.post)
+        #expect(status == "inDoubt")
+        #expect(requests.map(\.body) == [Array(#""ada""#.utf8)])
+    }
+
+    @Test("A failed request leaves the step's key to the next one", arguments: [401, 503, Bank.lost])
+    func failedRequestReleasesKey(failure: Int) async throws {
+        let (status, requests) = try await pay([failure, 201], body: Self.payTwo)
+        #expect(status == "completed" && requests.count == 2)
+    }
+
+    @Test("A step can log in, repeat its request, and send another one under its own key")
+    func harmlessRequestsAreSent() async throws {
+        let body: Transfer.Body = { url in
+            try await HTTP.post(url + "/login")
+            for token in ["Bearer a", "Bearer b"] {
+                try await HTTP.post(url + "/pay", headers: ["Authorization": token])
+            }
+            try await HTTP.post(url + "/mail", headers: ["Idempotency-Key": "own"])
+        }
+        let (status, requests) = try await pay([201], body: body)
+        #expect(status == "completed" && requests.count == 4)
+    }
+
     @Test("Code can catch an undecodable response")
     func undecodableResponseCanBeCaught() async throws {
         let (status, _) = try await pay([Bank.reshaped], body: { try? await Self.post($0) })

@@ -147,7 +147,7 @@ enum Release0_2 {
                     var seen = [try await HTTP.put(desk, json: NoInput()).status]
                     seen.append(try await HTTP.post(desk + "/actions/now", json: "visit").json(Output.self).output.isEmpty ? 0 : 1)
                     seen.append(try await HTTP.get(desk, headers: ["X-Request-Id": "7"]).header("x-request-id").flatMap { Int($0) } ?? 0)
-                    do { try await HTTP.patch(desk, json: 1) } catch let error as HTTPStatusError { seen.append(error.status) }
+                    do { try await HTTP.patch(desk, json: 1, headers: ["Idempotency-Key": "patch"]) } catch let error as HTTPStatusError { seen.append(error.status) }
                     seen.append(try await HTTP.delete(desk, timeout: .seconds(20)).status)
                     do { seen.append(try await HTTP.send(HTTPCall("GET", desk)).status) } catch is HTTPCallError { seen.append(0) }
                     return seen

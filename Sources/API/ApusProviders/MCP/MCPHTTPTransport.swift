@@ -91,6 +91,7 @@ struct MCPHTTPTransport: MCPTransport {
         call.followsRedirects = true
         // A step can send several requests but has one idempotency key, so only the tool call carries it.
         call.sendsIdempotencyKey = message?["method"] == "tools/call"
+        call.mayShareIdempotencyKey = true
         // Never resend automatically, because most MCP servers ignore the idempotency key.
         call.allowsResending = false
         // Inside a step, disable the HTTP timeout and rely on the step's timeout.

@@ -27,7 +27,7 @@ struct StepFailures {
     func attemptThrew(_ step: StepExecution, error: any Error, after requests: StepAttempt.Requests) {
         shared.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
-        // A rollback cannot settle a refusal, because the service may have forgotten the key to reverse.
+        // No rollback or lookup can settle a refusal: the key has expired, or the step is half done.
         if requests.refusal != nil, !step.request.isRollback {
             StepDoubts(context: context).begin(step, because: failure.message)
             return
