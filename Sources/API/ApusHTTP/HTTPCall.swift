@@ -96,8 +96,7 @@ public struct HTTPCall: Sendable {
     }
 
     var idleConnectionPolicy: IdleConnectionPolicy {
-        guard allowsResending else { return .fail }
-        if hasIdempotentMethod { return .resend }
+        if hasIdempotentMethod { return allowsResending ? .resend : .fail }
         // A step without retries could not make up for a connection that has just been closed.
         let isSingleAttempt: Bool = StepAttempt.current?.control?.isSingleAttempt == true
         return isSingleAttempt && idempotencyKey != nil ? .avoid : .fail

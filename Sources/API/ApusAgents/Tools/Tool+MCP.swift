@@ -10,12 +10,13 @@ extension Tool {
     ///   - client: The client for the server. Create it once and share it.
     ///   - isIncluded: Selects the tools to offer to the model.
     ///   - needsApproval: Selects the tools whose calls need approval.
-    ///   - retry: Applies to connection errors and to statuses such as 503. A retry can run a tool twice.
+    ///   - retry: Applies to connection errors and to statuses such as 503. A retry can run a tool twice, so
+    ///     by default only read-only tools are retried, up to three times.
     ///   - timeout: The time limit of one attempt.
     public static func mcp(
         _ name: String, _ client: MCPClient,
         including isIncluded: @escaping @Sendable (MCPTool) -> Bool = { _ in true },
-        needsApproval: ApprovalRule<MCPTool> = false, retry: RetryPolicy = .upTo(3),
+        needsApproval: ApprovalRule<MCPTool> = false, retry: RetryPolicy? = nil,
         timeout: Duration? = .seconds(30)
     ) -> Tool {
         set(name) {
@@ -23,7 +24,8 @@ extension Tool {
         } tools: { listing in
             zip(listing, MCPTool.definitions(of: listing, prefix: name + "_")).map { tool, definition in
                 let rule: ApprovalRule<ToolCall> = needsApproval.condition?(tool) == true ? true : false
-                return untypedStep(definition, rule, retry, timeout) { call in
+                let policy: RetryPolicy = retry ?? (tool.isReadOnly ? .upTo(3) : .never)
+                return untypedStep(definition, rule, policy, timeout) { call in
                     let result = try await client.call(
                         tool, arguments: RawJSON(parsing: call.arguments) ?? [:])
                     guard !result.isError else { throw ToolError(result.modelText) }

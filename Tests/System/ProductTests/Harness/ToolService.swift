@@ -36,7 +36,9 @@ enum ToolService {
     private static func result(of request: Request) -> String {
         switch request.method {
         case "server/discover": return #"{"supportedVersions":["2026-07-28"]}"#
-        case "tools/list": return #"{"tools":[{"name":"echo","inputSchema":{"type":"object"}}]}"#
+        case "tools/list":
+            // Only a read-only tool is repeated after a crash.
+            return #"{"tools":[{"name":"echo","annotations":{"readOnlyHint":true}}]}"#
         default:
             let value = request.params?.arguments?["value"] ?? -1
             return #"{"content":[{"type":"text","text":"{\"value\":\#(value)}"}]}"#
