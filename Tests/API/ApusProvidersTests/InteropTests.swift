@@ -165,6 +165,24 @@ struct MCPSessionTests {
         await server.stop()
     }
 
+    @Test(
+        "A tool with an invalid x-mcp-header is omitted",
+        arguments: [
+            #"{"x-mcp-header":""}"#, #"{"x-mcp-header":"a b"}"#, #"{"x-mcp-header":"CITY"}"#,
+            #"{"type":"number","x-mcp-header":"B"}"#, #"{"items":{"x-mcp-header":"B"}}"#,
+        ])
+    func invalidHeaderOmitsTool(property: String) async throws {
+        let city: RawJSON = ["type": "string", "x-mcp-header": "City"]
+        let other: RawJSON = try #require(RawJSON(parsing: property))
+        let valid: RawJSON = ["name": "a", "inputSchema": ["properties": ["city": city]]]
+        let invalid: RawJSON = ["name": "b", "inputSchema": ["properties": ["city": city, "other": other]]]
+        let server = try await modernServer { method, _ in
+            method == "tools/list" ? (200, ["tools": .array([valid, invalid])]) : nil
+        }
+        #expect(try await MCPClient(server.url).listTools().map(\.name) == ["a"])
+        await server.stop()
+    }
+
     @Test("An empty cursor continues the list, unless the server starts over", arguments: [false, true])
     func emptyCursorContinuesList(startsOver: Bool) async throws {
         let server = try await modernServer { method, message in

@@ -23,6 +23,7 @@ public final class MCPClient: Sendable {
     }
 
     private let credentials: (@Sendable (CredentialRequest) async throws -> [String: String])?
+    private let usesHTTP: Bool
     private let connect: @Sendable ([String: String]) throws -> MCPConnection
     /// The connection for each set of credentials, so that users never share a session.
     private let connections: Mutex<[[String: String]: MCPConnection]> = .init([:])
@@ -32,6 +33,7 @@ public final class MCPClient: Sendable {
     /// - Parameter headers: Headers for each request, such as `Authorization`.
     public init(_ url: String, headers: [String: String] = [:]) {
         credentials = nil
+        usesHTTP = true
         connect = { _ in MCPConnection(MCPHTTPTransport(url: url), headers: headers) }
     }
 
@@ -43,6 +45,7 @@ public final class MCPClient: Sendable {
         _ url: String, credentials: @escaping @Sendable (CredentialRequest) async throws -> [String: String]
     ) {
         self.credentials = credentials
+        usesHTTP = true
         connect = { MCPConnection(MCPHTTPTransport(url: url), headers: $0) }
     }
 
@@ -51,12 +54,17 @@ public final class MCPClient: Sendable {
     /// - Parameter environment: Variables in addition to `PATH`, `HOME`, `USER`, `LANG` and `TMPDIR`.
     public init(command: [String], environment: [String: String] = [:]) {
         credentials = nil
+        usesHTTP = false
         connect = { _ in MCPConnection(try MCPProcess(command: command, environment: environment)) }
     }
 
-    /// Returns all tools of the server.
+    /// Returns the tools of the server. Over HTTP, it omits those with an invalid `x-mcp-header`.
     /// - Throws: ``MCPError``, `HTTPStatusError` or `HTTPCallError`.
     public func listTools() async throws -> [MCPTool] {
+        try await readAllPages().filter { !usesHTTP || $0.hasValidHeaders }
+    }
+
+    private func readAllPages() async throws -> [MCPTool] {
         var tools: [MCPTool] = []
         var cursor: RawJSON?
         for _ in 0..<Self.pagesMax {
