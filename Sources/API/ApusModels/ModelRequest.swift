@@ -17,12 +17,17 @@ public struct ModelRequest: Hashable, Sendable {
     /// The tools that the model can call.
     public var tools: [ToolDefinition]
     /// Controls whether the model calls a tool.
+    ///
+    /// Some models, including reasoning models of Anthropic, reject `.required` and `.tool`.
     public var toolChoice: ToolChoice
     /// The JSON Schema that the text of the response must follow, usually ``TypedSchema/json``.
     public var outputSchema: RawJSON?
     /// The maximum length of the response, or `nil` for the model's default.
     public var outputTokensMax: Int?
     /// The sampling temperature, or `nil` for the provider's default.
+    ///
+    /// Some models, including reasoning models of OpenAI and Anthropic, reject any other value than their
+    /// default.
     public var temperature: Double?
     /// The contents of the files in `messages`, by blob ID. A workflow loads them before each attempt.
     public var fileContents: [String: [UInt8]] = [:]
