@@ -47,6 +47,10 @@ extension StepAttempt {
         package var refusal: Unretryable?
         /// Set if the attempt is in the `lookUp` of an irreversible step, or has ended there.
         package var lookUp: LookUp?
+        /// Whether the attempt has timed out in `lookUp`, so that its effect must not begin.
+        var isLookUpAbandoned: Bool = false
+        /// Whether the effect has followed a `lookUp` that found nothing.
+        var hasBegunEffect: Bool = false
         /// The request that holds the step's key, for each scope in which a service compares keys.
         package var keyHolders: [String: KeyHolder] = [:]
     }
@@ -77,6 +81,12 @@ extension StepAttempt {
     /// Compare it with the time for which your service remembers an idempotency key. If a crash has
     /// interrupted the first attempt, it can be as early as the end of the preceding operation.
     public var stepStartedAt: Timestamp { facts.stepStartedAt }
+
+    /// Keeps the effect from beginning if the attempt is still in `lookUp`, and returns whether it is.
+    package func abandonLookUp() -> Bool {
+        updateRequests { $0.isLookUpAbandoned = $0.lookUp == .unfinished }
+        return requests.isLookUpAbandoned
+    }
 
     /// The time since the step began.
     package var stepAge: Duration {

@@ -30,12 +30,12 @@ extension Workflow {
     ///   - retry: The retry policy. The default retries indefinitely.
     ///   - retryIf: Receives the error of an attempt. Return `false` to make no further attempt.
     ///   - timeout: The time limit of one attempt, or `nil` for no limit.
-    ///   - keyLifetime: How long the service remembers an idempotency key. After an unknown outcome, a later
-    ///     attempt needs a `lookUp` that finds nothing.
+    ///   - keyLifetime: How long the service remembers an idempotency key. After an unknown outcome, a step
+    ///     without `lookUp` makes no later attempt.
     ///   - effect: The side effect.
-    ///   - lookUp: Returns the result if the effect has happened, and otherwise nil. It is called after an
-    ///     unknown outcome: before the step gives up, before a cancellation, and before a retry under an
-    ///     expired key. Every error is retried.
+    ///   - lookUp: Returns the result if this step's effect has happened, and otherwise nil. It is called
+    ///     before every attempt, including the first. After an unknown outcome, it is also called before the
+    ///     step gives up, and before a cancellation. Every error is retried.
     ///   - commit: A turn that is committed together with the result. If it throws, the run stalls.
     /// - Throws: ``StepFailure`` if every attempt was rejected or never sent, or if an operator fails the
     ///   step while it is in doubt.

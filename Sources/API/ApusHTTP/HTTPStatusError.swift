@@ -15,6 +15,8 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
     public var answer: HTTPAnswer
     /// The step's attempt number, or 1 outside of a step.
     var attempt: Int
+    /// Whether the request can have an effect, and belongs to an irreversible step.
+    private let isIrreversible: Bool
 
     init(_ call: HTTPCall, _ answer: HTTPAnswer) {
         status = answer.status
@@ -22,6 +24,7 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
         url = call.redactedURL
         self.answer = answer
         attempt = StepAttempt.current?.number ?? 1
+        isIrreversible = !call.hasSafeMethod && StepAttempt.current?.facts.isIrreversible == true
     }
 
     public var description: String {
@@ -73,7 +76,9 @@ extension HTTPStatusError: RetryAdvising {
 
 extension HTTPStatusError: OutcomeReporting {
     package var leavesOutcomeUnknown: Bool {
-        answer.progress?.mayHaveEffect(despite: status) ?? (status >= 500)
+        // The conflict can be with the step's own request, whose record a restore has lost.
+        if status == 409, isIrreversible { return true }
+        return answer.progress?.mayHaveEffect(despite: status) ?? (status >= 500)
     }
 
     package var leavesStepInDoubt: Bool {

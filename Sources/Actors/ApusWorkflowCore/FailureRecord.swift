@@ -39,6 +39,8 @@ extension FailureRecord {
     package static let interrupted = "Interrupted"
     /// An attempt exceeded its timeout.
     package static let timedOut = "TimedOut"
+    /// The attempt of an irreversible step has ended in its `lookUp`.
+    package static let lookUpFailed: String = "LookUpFailed"
     /// The step's body succeeded, but its result cannot be stored.
     package static let unstorableResult = "UnstorableResult"
 

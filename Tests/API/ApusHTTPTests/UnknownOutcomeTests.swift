@@ -97,13 +97,14 @@ struct UnknownOutcomeTests {
         return (status, requests)
     }
 
-    /// The search responds with 200 if it finds the payment, and otherwise with 204.
+    /// A search precedes each attempt. It responds with 200 if it finds the payment, and otherwise with 202.
     @Test(
         "An irreversible step fails only after a rejection, and otherwise looks up its request without a key",
         arguments: [
-            ([402], "failed"), ([Bank.reshaped, 200], "completed"), ([503, 402, 404, 200], "completed"),
-            ([Bank.lost, 401, 402, 204], "inDoubt"), ([302, 200], "completed"),
-            ([408, 401, 402, 200], "completed"),
+            ([202, 402], "failed"), ([503, 202, 402], "failed"), ([202, Bank.reshaped, 200], "completed"),
+            ([202, 503, 202, 402, 404, 200], "completed"), ([202, 409, 200], "completed"),
+            ([202, Bank.lost, 202, 401, 202, 402, 202], "inDoubt"), ([202, 409, 202], "inDoubt"),
+            ([202, 302, 200], "completed"), ([202, 408, 202, 401, 202, 402, 200], "completed"),
         ])
     func irreversibleStepFindsOut(statuses: [Int], expected: String) async throws {
         let (status, requests) = try await pay(statuses, isIrreversible: true)

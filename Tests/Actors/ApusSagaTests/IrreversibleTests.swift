@@ -28,7 +28,36 @@ struct IrreversibleTests {
         #expect(try billing.entry("pay")?["irreversible"] == Payload("true"))
         try billing.send(.cancel(rollback: true))
         #expect(try billing.status == "cancelled" && billing.debited == Self.cents)
-        #expect(bank.state.payments == [Self.cents] && bank.state.lookUpCount == 0)
+        #expect(bank.state.payments == [Self.cents] && bank.state.requestCount == 1)
+    }
+
+    @Test("A run that has lost the record of its payment finds the payment")
+    func firstAttemptLooksUp() throws {
+        let bank = Bank()
+        for _ in 1...2 {
+            let billing = try Billing { workflow, _ in try await workflow.payOut(Self.cents, at: bank) }
+            #expect(try billing.status == "completed" && billing.debited == Self.cents)
+            bank.forgetKeys()
+        }
+        #expect(bank.state.payments == [Self.cents])
+    }
+
+    @Test("A failed lookup uses no retry, and leaves the outcome known", arguments: [false, true])
+    func failedLookUpIsNoAttempt(timesOut: Bool) throws {
+        let bank = Bank([1: [timesOut ? .isSlow : .losesRequest, .accepts], Self.cents: [.rejects]])
+        let billing = try Billing { workflow, _ in
+            try await workflow.debit(Self.cents)
+            try await workflow.irreversible("pay", input: Self.cents, retry: .never) {
+                cents, attempt -> Int in
+                try await bank.pay(cents, key: attempt.idempotencyKey)
+            } lookUp: { _, _ in
+                // The amount 1 stands for the search.
+                _ = try await bank.pay(1, key: "search")
+                return nil
+            }
+        }
+        try billing.node.run(for: .minutes(1))
+        #expect(try billing.status == "failed" && billing.debited == 0 && bank.state.requestCount == 3)
     }
 
     @Test("Attempts that were rejected or never sent let the earlier work be reversed")
@@ -36,7 +65,7 @@ struct IrreversibleTests {
         let (billing, bank) = try payout([.isUnreachable, .rejects])
         try billing.node.run(for: .seconds(5))
         #expect(try billing.status == "failed" && billing.debited == 0)
-        #expect(bank.state.lookUpCount == 0)
+        #expect(bank.state.lookUpCount == 2)
     }
 
     @Test(
@@ -46,7 +75,7 @@ struct IrreversibleTests {
         bank.change { $0.failingLookUps = 5 }
         try billing.node.run(for: .minutes(5))
         #expect(try billing.state("deliveries") == Self.cents && billing.debited == Self.cents)
-        #expect(bank.state.payments == [Self.cents] && bank.state.lookUpCount == 6)
+        #expect(bank.state.payments == [Self.cents] && bank.state.lookUpCount == 7)
     }
 
     @Test("A step that finds nothing is in doubt", arguments: [false, true], ["complete", "fail", "repeat"])
@@ -116,7 +145,7 @@ struct IrreversibleTests {
         bank.respond()
         try billing.node.run(for: .seconds(1))
         #expect(try billing.status == "completed" && billing.debited == Self.cents)
-        #expect(bank.state.requestCount == 1 && bank.state.lookUpCount == 0)
+        #expect(bank.state.requestCount == 1 && bank.state.lookUpCount == 1)
     }
 
     @Test(
@@ -146,7 +175,7 @@ struct IrreversibleTests {
 
     @Test("No command repeats an unsettled step, and no code destroys its actor")
     func unsettledStepBlocksRepetition() throws {
-        let bank = Bank([Self.cents: [.losesResponse]])
+        let bank = Bank([Self.cents: [.losesRequest]])
         let billing = try Billing { workflow, _ in
             _ = try await workflow.forEach("all", over: ["pay", "destroy"]) { scope, item in
                 if item == "pay" { return try await scope.payOut(Self.cents, at: bank) }

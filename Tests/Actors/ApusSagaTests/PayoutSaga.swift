@@ -28,6 +28,8 @@ struct PayoutSaga {
     let looksUp: Bool
     let isLimited: Bool
     let failingLookUps: Int
+    /// Whether the lookups fail from the beginning, or only after the first request.
+    let failsFirstLookUp: Bool
     let events: [Event]
     /// The command that follows when no step is left to settle.
     let repair: Event
@@ -41,6 +43,7 @@ struct PayoutSaga {
         looksUp = choose([true, true, false])
         isLimited = choose([true, false, false])
         failingLookUps = choose([0, 0, 2])
+        failsFirstLookUp = seed.isMultiple(of: 2)
         events = (0..<6).map { _ in choose(Event.allCases + [.wait, .cancel, .stop, .endRetries]) }
         repair =
             form == .consumer ? .redeliver : choose([.restart, .rewindToDebit, .rewindToTransfer, .recover])
@@ -116,7 +119,7 @@ final class PayoutTrial {
     init(_ saga: PayoutSaga, crashAfterRecords records: Int?) throws {
         self.saga = saga
         bank = Bank(saga.behaviors)
-        bank.change { $0.failingLookUps = saga.failingLookUps }
+        if saga.failsFirstLookUp { bank.change { $0.failingLookUps = saga.failingLookUps } }
         let script: Payer.Script = saga.script(at: bank)
         // The payouts begin after the crash is armed.
         billing = try Billing(
@@ -134,6 +137,7 @@ final class PayoutTrial {
 
     func run() throws {
         try billing.node.send(#""begin""#, to: "retried", of: Billing.payer)
+        if !saga.failsFirstLookUp { bank.change { $0.failingLookUps = saga.failingLookUps } }
         for event in saga.events {
             try perform(event)
             try checkPayments(after: "\(event)")

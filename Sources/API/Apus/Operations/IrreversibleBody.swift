@@ -11,21 +11,31 @@ struct IrreversibleBody<Input: Codable & Sendable, Value: Sendable>: Sendable {
     }
 
     private func perform(with input: Input, in attempt: StepAttempt) async throws -> Value {
-        let isKeyExpired: Bool = attempt.followsUnknownOutcome && attempt.stepAge > keyLifetime
-        guard isKeyExpired || attempt.facts.onlyLooksUp else { return try await effect(input, attempt) }
-        guard let lookUp else {
-            if attempt.facts.onlyLooksUp { throw foundNothing(in: attempt) }
+        // Middleware can call the body again. A lookup would then hide the outcome of the first call.
+        if attempt.requests.hasBegunEffect { return try await effect(input, attempt) }
+        // Even a first attempt looks up its effect, because a restore can lose the record of an earlier one.
+        if let lookUp {
+            attempt.updateRequests { $0.lookUp = .unfinished }
+            if let value = try await lookUp(input, attempt) { return value }
+        }
+        if attempt.facts.onlyLooksUp { throw foundNothing(in: attempt) }
+        if lookUp != nil {
+            try beginEffect(of: attempt)
+        } else if attempt.followsUnknownOutcome, attempt.stepAge > keyLifetime {
             throw Unretryable(
                 "the service may have forgotten the idempotency key, so the effect is not repeated",
                 isInDoubt: true)
         }
-        attempt.updateRequests { $0.lookUp = .unfinished }
-        if let value = try await lookUp(input, attempt) { return value }
-        if attempt.facts.onlyLooksUp { throw foundNothing(in: attempt) }
-        // The attempt may have timed out during the lookup.
-        try Task.checkCancellation()
-        attempt.updateRequests { $0 = StepAttempt.Requests() }
         return try await effect(input, attempt)
+    }
+
+    /// Discards the findings of the lookup's requests. Throws if the attempt has ended during the lookup.
+    private func beginEffect(of attempt: StepAttempt) throws {
+        try Task.checkCancellation()
+        attempt.updateRequests {
+            if !$0.isLookUpAbandoned { $0 = StepAttempt.Requests(hasBegunEffect: true) }
+        }
+        guard attempt.requests.hasBegunEffect else { throw CancellationError() }
     }
 
     private func foundNothing(in attempt: StepAttempt) -> Unretryable {

@@ -111,7 +111,9 @@ struct StepSettlement {
     }
 
     private func endAttempts(of step: StepExecution) -> RunCommandResult {
-        let wasLookingUp: Bool = shared.core.steps[step.ticket]?.isLookingUp == true
+        let progress: StepProgress? = shared.core.steps[step.ticket]
+        let hasFailedLookUp: Bool = progress?.log.lastFailure?.type == FailureRecord.lookUpFailed
+        let wasLookingUp: Bool = progress?.isLookingUp == true || hasFailedLookUp
         let looksUp: Bool = step.request.finality == .withLookUp && !wasLookingUp
         let detail: String = describeEndOfAttempts(of: step.node, looksUp: looksUp)
         if steering.isPreview { return .previewed(detail: detail) }

@@ -4,8 +4,8 @@ import ApusWorkflowCore
 
 /// Finds out whether an irreversible step has taken effect, before the step fails or is interrupted (W320).
 ///
-/// A lookup is an attempt in the phase `lookingUp`, so it has the timeout, the limit and the crash handling
-/// of any attempt.
+/// Every attempt begins with the lookup, and an attempt in the phase `lookingUp` ends with it. A lookup
+/// therefore has the timeout, the limit and the crash handling of any attempt.
 struct IrreversibleSteps {
     typealias Node = WorkflowCore.Node
 
@@ -69,10 +69,7 @@ struct IrreversibleSteps {
             return
         }
         if requests.lookUp == .unfinished {
-            UnsettledSteps.discountAttempt(step.ticket, in: &shared.core)
-            var lookUpFailure: FailureRecord = failure
-            lookUpFailure.message = "`lookUp` failed: \(failure.message)"
-            steps.failures.attemptFailed(step, with: lookUpFailure, after: advice?.delay, isOfLookUp: true)
+            lookUpFailed(step, with: failure, after: advice?.delay)
             return
         }
         let report = error as? any OutcomeReporting
@@ -84,6 +81,15 @@ struct IrreversibleSteps {
         let isFinal: Bool = isPermanent || isInconclusive || step.rejectsRetry(error)
         steps.failures.attemptFailed(
             step, with: failure, isFinal: isFinal, after: advice?.delay, isOutcomeUnknown: isUnknown)
+    }
+
+    /// Retries an attempt that has ended before its effect. It uses no retry, and adds no unknown outcome.
+    func lookUpFailed(_ step: StepExecution, with cause: FailureRecord, after delay: Duration? = nil) {
+        UnsettledSteps.discountAttempt(step.ticket, in: &shared.core)
+        var failure: FailureRecord = cause
+        failure.type = FailureRecord.lookUpFailed
+        failure.message = "`lookUp` failed: \(cause.message)"
+        steps.failures.attemptFailed(step, with: failure, after: delay, isOfLookUp: true)
     }
 
     /// Settles a step whose outcome is unknown, and whose effect may have no further attempt.

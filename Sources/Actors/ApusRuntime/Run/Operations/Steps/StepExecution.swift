@@ -64,6 +64,8 @@ final class StepExecution: @unchecked Sendable {
     var trappedAttempt: UInt64?
     /// The result of the step's body, kept in memory if the body succeeded but its result cannot be stored.
     var unstoredResult: OperationResult?
+    /// The latest attempt of an irreversible step. It has no `control`, which would retain this step.
+    private(set) var irreversibleAttempt: StepAttempt?
     /// Called once, before the step's outcome is recorded.
     var willEnd: ((StepState) -> Void)?
     /// The lines that attempts have logged since the last `flushLog`, on any thread.
@@ -97,6 +99,7 @@ final class StepExecution: @unchecked Sendable {
     /// Connects the attempt that is starting to this step, and adds the facts about the earlier attempts.
     @inline(__always)
     func equip(_ attempt: consuming StepAttempt) -> StepAttempt {
+        if request.isIrreversible { irreversibleAttempt = copy attempt }
         attempt.control = self
         attempt.timeout = request.timeout
         attempt.facts.isPlainStep = request.isPlain

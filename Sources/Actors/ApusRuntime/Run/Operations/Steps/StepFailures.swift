@@ -119,8 +119,13 @@ struct StepFailures {
         for ticket in shared.core.overdueSteps(at: time) {
             guard let step = steps[ticket], step.isRunning else { continue }
             step.watchOverdueTask()
+            let isInLookUp: Bool = step.irreversibleAttempt?.abandonLookUp() == true
             step.abandonAttempt(reason: "timeout")
-            attemptFailed(step, with: Self.timeoutFailure(of: step), isTimeout: true)
+            if isInLookUp {
+                steps.irreversibles.lookUpFailed(step, with: Self.timeoutFailure(of: step))
+            } else {
+                attemptFailed(step, with: Self.timeoutFailure(of: step), isTimeout: true)
+            }
             host.report(.attemptAbandoned(step))
         }
     }
