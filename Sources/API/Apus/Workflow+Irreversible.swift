@@ -20,8 +20,8 @@ extension Workflow {
     /// in doubt until an operator completes or fails it.
     ///
     /// The run stalls before the first attempt if the result could not make the earlier work final: in a
-    /// race, a deadline or a child with `rollback: true`, and in a concurrent branch if work before the fork
-    /// has a pending rollback.
+    /// race, a deadline or a child whose parent can reverse earlier work, and in a concurrent branch that
+    /// follows work outside the branch with a pending rollback.
     /// - Parameters:
     ///   - name: Identifies the step in the history. It must be unique within its scope.
     ///   - formerly: The step's name before a rename.

@@ -35,6 +35,17 @@ package enum IrreversiblePlacement {
         }
     }
 
+    /// Returns the pending rollbacks of the work that precedes a child run which `scope` starts now. The
+    /// child's irreversible steps cannot make that work final.
+    package static func rollbacks(precedingChildOf scope: Node, in history: WorkflowCore) -> [Node] {
+        let scopes: [Node] = [scope] + history.ancestors(of: scope)
+        var earlier: [Node] = history.rollbacks(under: scope)
+        for (inner, outer) in zip(scopes, scopes.dropFirst()) where history.form(of: inner) != .branch {
+            earlier += rollbacks(under: outer, besides: inner, in: history)
+        }
+        return earlier
+    }
+
     /// Compares the counts first, so that each branch of a wide fork does not list the others' rollbacks.
     private static func rollbacks(under outer: Node, besides inner: Node, in history: WorkflowCore) -> [Node]
     {
@@ -45,7 +56,7 @@ package enum IrreversiblePlacement {
         return history.rollbacks(under: outer).filter { !inside.contains($0) }
     }
 
-    /// Stores whether the run's parent can roll it back after it has completed.
+    /// Stores whether the run's parent can reverse work that precedes the run's steps.
     package static func setReversibleChild(_ isReversible: Bool, in core: inout RunCore) {
         core.record.isReversibleChild = isReversible
         core.isChanged = true

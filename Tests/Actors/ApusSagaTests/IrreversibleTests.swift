@@ -265,24 +265,43 @@ struct IrreversibleTests {
         #expect(billing.node.logLines(with: "is stalled").first?.contains(place) == true)
     }
 
-    @Test("A child stalls if its parent can roll it back", arguments: [false, true])
-    func reversibleChildStalls(rollback: Bool) throws {
+    @Test(
+        "A child stalls if its parent can reverse earlier work, until the step moves to the parent",
+        arguments: ["plain", "checkpoint", "rollback", "debit"])
+    func reversibleChildStalls(form: String) throws {
         struct Payout: DurableActor {
+            var bank: Bank?
+
             func run(_ workflow: inout Workflow<Self>) async throws {
-                try await workflow.irreversible("pay", input: 1) { _, _ in }
+                guard let bank else { return }
+                try await workflow.irreversible("pay", input: 1) { cents, attempt -> Int in
+                    try await bank.pay(cents, key: attempt.idempotencyKey)
+                }
             }
         }
         struct Family: Registry {
             var payer = Payer()
-            let payout = Payout()
+            var payout = Payout()
         }
-        let payer = Payer { workflow, _ in
-            try await workflow.start("child", \Family.payout, "p", rollback: rollback)
-            try await workflow.idle()
+        let bank = Bank()
+        func family(paysInParent: Bool) -> Family {
+            let payer = Payer { workflow, _ in
+                if form == "debit" || form == "checkpoint" { try await workflow.debit(1) }
+                if form == "checkpoint" { try await workflow.rollbackCheckpoint("final") }
+                try await workflow.start("child", \Family.payout, "p", rollback: form == "rollback")
+                try await workflow.awaitRun("end", \Family.payout, "p")
+                if paysInParent { try await workflow.transfer(1, at: bank) }
+            }
+            return Family(payer: payer, payout: Payout(bank: paysInParent ? nil : bank))
         }
-        let node = try SteppedNode(Family(payer: payer))
+        let node = try SteppedNode(family(paysInParent: false))
         try node.send(#""lamp""#, to: "orders", of: Billing.payer)
-        #expect(try node.status(of: "payout/p") == (rollback ? "stalled" : "completed"))
+        if form == "rollback" || form == "debit" {
+            #expect(try node.status(of: "payout/p") == "stalled" && bank.state.requestCount == 0)
+            try node.deploy(family(paysInParent: true))
+        }
+        try node.run(for: .minutes(1))
+        #expect(try node.status(of: Billing.payer) == "completed" && bank.state.payments == [1])
     }
 
     @Test("The step waits for format version 11")

@@ -16,6 +16,13 @@ struct IrreversibleFormatTests {
         #expect(throws: (any Error).self) { try HistoryEntry.decode(head + step + [1, 3, 3]) }
     }
 
+    @Test("The start of a child after reversible work has its golden bytes")
+    func childCallHasGoldenBytes() throws {
+        let golden: [UInt8] = [1] + [UInt8](repeating: 0, count: 24) + [5, 1, 0x31]
+        let call = try ChildCall.decode(golden)
+        #expect(call.request == .startAfterReversibleWork(input: [0x31]) && call.encoded() == golden)
+    }
+
     @Test("A deferred cancellation and a reversible child have their golden bytes in run record 19")
     func recordHasGoldenBytes() throws {
         var record = RunRecord(status: .running, since: 1, startedAt: 1)

@@ -13,7 +13,7 @@ enum ChildEnding {
     /// Returns nil for a request that starts the child.
     init?(_ request: ChildCall.Request) {
         switch request {
-        case .start, .startReversible: return nil
+        case .start, .startReversible, .startAfterReversibleWork: return nil
         case .cancel: self = .cancel
         case .rollBack: self = .rollBack
         case .close: self = .close

@@ -218,7 +218,7 @@ final class StoredCalls {
                 place.partition.calls.requestEnded(message, place, result, child: child)
             }
         }
-        if case .startReversible? = child?.request { work.startsReversibleChild = true }
+        work.startsReversibleChild = child?.request.leavesWorkReversible == true
         work.childEnding = child.flatMap { ChildEnding($0.request) }
         (work.parent, work.sender) = (child?.parent, message.sender)
         work.workID = message.workID(at: place)

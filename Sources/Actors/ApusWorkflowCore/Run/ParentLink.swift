@@ -57,6 +57,7 @@ package struct ChildCall: Hashable, Sendable {
         static let startReversible: UInt8 = 2
         static let rollBack: UInt8 = 3
         static let close: UInt8 = 4
+        static let startAfterReversibleWork: UInt8 = 5
     }
 
     package enum Request: Hashable, Sendable {
@@ -72,12 +73,23 @@ package struct ChildCall: Hashable, Sendable {
         case rollBack
         /// Closes the child run if it has failed or was cancelled.
         case close
+        /// Like `start`, from a parent that can still reverse earlier work. Requires format version 11.
+        case startAfterReversibleWork(input: [UInt8])
 
         /// The child's input, or nil if the request does not start it.
         package var input: [UInt8]? {
             switch self {
-            case .start(let input), .startReversible(let input, _): input
+            case .start(let input), .startReversible(let input, _), .startAfterReversibleWork(let input):
+                input
             case .cancel, .rollBack, .close: nil
+            }
+        }
+
+        /// Whether the parent can reverse work that precedes the child's steps (W320).
+        package var leavesWorkReversible: Bool {
+            switch self {
+            case .startReversible, .startAfterReversibleWork: true
+            case .start, .cancel, .rollBack, .close: false
             }
         }
     }
@@ -104,6 +116,9 @@ package struct ChildCall: Hashable, Sendable {
             writer.bool(abandons)
         case .rollBack: writer.byte(RequestTag.rollBack)
         case .close: writer.byte(RequestTag.close)
+        case .startAfterReversibleWork(let input):
+            writer.byte(RequestTag.startAfterReversibleWork)
+            writer.blob(input)
         }
         return writer.bytes
     }
@@ -120,6 +135,8 @@ package struct ChildCall: Hashable, Sendable {
             request = .startReversible(input: try reader.blob(), abandons: try reader.bool())
         case RequestTag.rollBack: request = .rollBack
         case RequestTag.close: request = .close
+        case RequestTag.startAfterReversibleWork:
+            request = .startAfterReversibleWork(input: try reader.blob())
         case let tag: throw .unknown(what: "child request", value: UInt64(tag))
         }
         try reader.finish()

@@ -103,7 +103,7 @@ struct ChildRuns {
             return .follows(child: child)
         }
         let path: HistoryPath = recorder.path(of: name, in: scope)
-        let request: ChildCall.Request = try request(for: start, at: path)
+        let request: ChildCall.Request = try request(for: start, at: path, in: scope)
         if endsWithParent { shared.core.expect(child: start.target.description) }
         var call = start
         call.content = .startChild(ChildCall(request, from: recorder.parentLink(at: path, in: scope)))
@@ -111,13 +111,25 @@ struct ChildRuns {
     }
 
     /// Chooses the request of a new start. Stalls the run if its rollback cannot be recorded.
-    private func request(for start: OutgoingCall, at path: HistoryPath) throws -> ChildCall.Request {
-        guard start.childStart?.rollsBack == true else { return .start(input: start.input) }
+    private func request(
+        for start: OutgoingCall, at path: HistoryPath, in scope: WorkflowCore.Node
+    ) throws -> ChildCall.Request {
+        guard start.childStart?.rollsBack == true else {
+            guard followsReversibleWork(in: scope) else { return .start(input: start.input) }
+            return .startAfterReversibleWork(input: start.input)
+        }
         // The rollback and its call are recorded below the start.
         guard path.components.count + 2 <= HistoryPath.depthMax else {
             throw recorder.stall("\"\(path)\" is nested too deeply to record its rollback")
         }
         return .startReversible(input: start.input, abandons: ledger.owesRollback(of: path))
+    }
+
+    private func followsReversibleWork(in scope: WorkflowCore.Node) -> Bool {
+        guard host.formatVersion.supports(.irreversibleSteps) else { return false }
+        if shared.core.record.isReversibleChild { return true }
+        let rollbacks = IrreversiblePlacement.rollbacks(precedingChildOf: scope, in: shared.core.history)
+        return !rollbacks.isEmpty && RunPlans(host, shared).mayHaveEffect(anyOf: rollbacks)
     }
 
     /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.
