@@ -10,6 +10,8 @@ package enum IrreversiblePlacement {
         case reversibleChild
         /// The step is in a concurrent branch, and this operation before the fork has a pending rollback.
         case earlierRollback(HistoryPath)
+        /// The step's branch has awaited a condition, and this sibling's operation has a pending rollback.
+        case siblingRollback(HistoryPath)
     }
 
     /// - Parameter mayHaveEffect: Whether a pending rollback has anything to reverse.
@@ -21,18 +23,25 @@ package enum IrreversiblePlacement {
         let scopes: [Node] = history.ancestors(of: step)
         var isInBranch: Bool = false
         var earlier: [Node] = []
+        var awaited: [Node] = []
         for (inner, outer) in zip(scopes, scopes.dropFirst()) {
             switch history.form(of: inner) {
             case .deadlineBody: return .deadline(history.path(of: outer))
             case .branch where core.forks[outer]?.rule == .first: return .race(history.path(of: outer))
-            case .branch: isInBranch = true
+            case .branch:
+                isInBranch = true
+                awaited += rollbacks(awaitedBy: inner, of: outer, in: history)
             case .plain, .reversibleAttempt, .stoppableBody, .stopWait:
                 if isInBranch { earlier += rollbacks(under: outer, besides: inner, in: history) }
             }
         }
-        return earlier.first(where: mayHaveEffect).map {
-            .earlierRollback(Rollbacks(in: history).reference(to: $0).operation)
+        func operation(of rollback: Node) -> HistoryPath {
+            Rollbacks(in: history).reference(to: rollback).operation
         }
+        if let rollback = earlier.first(where: mayHaveEffect) {
+            return .earlierRollback(operation(of: rollback))
+        }
+        return awaited.first(where: mayHaveEffect).map { .siblingRollback(operation(of: $0)) }
     }
 
     /// Returns the pending rollbacks of the work that precedes a child run which `scope` starts now. The
@@ -40,10 +49,29 @@ package enum IrreversiblePlacement {
     package static func rollbacks(precedingChildOf scope: Node, in history: WorkflowCore) -> [Node] {
         let scopes: [Node] = [scope] + history.ancestors(of: scope)
         var earlier: [Node] = history.rollbacks(under: scope)
-        for (inner, outer) in zip(scopes, scopes.dropFirst()) where history.form(of: inner) != .branch {
-            earlier += rollbacks(under: outer, besides: inner, in: history)
+        for (inner, outer) in zip(scopes, scopes.dropFirst()) {
+            if history.form(of: inner) == .branch {
+                earlier += rollbacks(awaitedBy: inner, of: outer, in: history)
+            } else {
+                earlier += rollbacks(under: outer, besides: inner, in: history)
+            }
         }
         return earlier
+    }
+
+    /// Returns the pending rollbacks of the siblings for whose work a branch may have waited.
+    ///
+    /// The history does not show what has met a condition. A branch counts as independent if it belongs to a
+    /// `forEach`, has reversible or final work of its own, or has awaited no condition.
+    private static func rollbacks(awaitedBy branch: Node, of fork: Node, in history: WorkflowCore) -> [Node] {
+        let isOfForEach: Bool = history.items[Int(fork.index)].children[WorkflowCore.itemsComponent] != nil
+        guard !isOfForEach, history.lastRollback(under: branch) == nil,
+            history.lastRollback(under: fork) != nil
+        else { return [] }
+        let operations: [HistoryOperation] = history.entries(under: history.path(of: branch)).map(\.operation)
+        let hasFinalWork: Bool = operations.contains { $0 == .checkpoint || $0.hasIrreversibleResult }
+        let hasWaited: Bool = operations.contains { $0.kind == .wait }
+        return hasWaited && !hasFinalWork ? history.rollbacks(under: fork) : []
     }
 
     /// Compares the counts first, so that each branch of a wide fork does not list the others' rollbacks.

@@ -239,7 +239,7 @@ struct IrreversibleTests {
 
     @Test(
         "The run stalls where the result could not make the earlier work final",
-        arguments: ["race", "deadline", "concurrent branch"])
+        arguments: ["race", "deadline", "concurrent branch", "another branch"])
     func misplacedStepStalls(place: String) throws {
         let bank = Bank()
         let billing = try Billing { workflow, _ in
@@ -256,6 +256,17 @@ struct IrreversibleTests {
                 try await workflow.withDeadline("limit", in: .hours(1)) {
                     try await $0.payOut(Self.cents, at: bank)
                 }
+            case "another branch":
+                let buyer = Branch<Payer, Int>("buyer") { branch in
+                    try await branch.debit(1)
+                    return 1
+                }
+                let seller = Branch<Payer, Int>("seller") { branch in
+                    try await branch.wait("funded") { $0.credit < 0 }
+                    try await branch.transfer(1, at: bank)
+                    return 1
+                }
+                _ = try await workflow.join("both", buyer, seller)
             default:
                 try await workflow.debit(Self.cents)
                 _ = try await workflow.forEach("all", over: [1, 2]) { try await $0.transfer($1, at: bank) }
@@ -263,6 +274,23 @@ struct IrreversibleTests {
         }
         #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
         #expect(billing.node.logLines(with: "is stalled").first?.contains(place) == true)
+    }
+
+    @Test("Branches that wait after their own debits pay independently")
+    func independentBranchesPay() throws {
+        let bank = Bank()
+        let billing = try Billing { workflow, _ in
+            let branches: [Branch<Payer, Int>] = [1, 2].map { cents in
+                Branch("pay \(cents)") { branch in
+                    try await branch.debit(cents)
+                    try await branch.wait("debited") { $0.credit == -3 }
+                    try await branch.transfer(cents, at: bank)
+                    return cents
+                }
+            }
+            _ = try await workflow.join("both", branches[0], branches[1])
+        }
+        #expect(try billing.status == "completed" && bank.state.payments.sorted() == [1, 2])
     }
 
     @Test(

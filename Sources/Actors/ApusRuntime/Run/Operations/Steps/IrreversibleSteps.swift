@@ -52,6 +52,11 @@ struct IrreversibleSteps {
             is in a concurrent branch, so it cannot make "\(path)" final, whose rollback is pending; move \
             that operation into the branch, or call `rollbackCheckpoint` before the branches start
             """
+        case .siblingRollback(let path):
+            """
+            follows a `wait` in a concurrent branch, and cannot make "\(path)" of another branch final, \
+            whose rollback is pending; move the step after the join
+            """
         }
     }
 
