@@ -208,6 +208,23 @@ struct IrreversibleTests {
         #expect(try billing.debited == Self.cents && bank.state.payments == [Self.cents])
     }
 
+    @Test("A recovery and a redelivery need no acceptance for a rejected step", arguments: [false, true])
+    func rejectedStepRepeatsFreely(consumes: Bool) throws {
+        let bank = Bank([1: [.rejects, .accepts]])
+        let billing = try Billing { workflow, _ in
+            guard consumes else { return try await workflow.transfer(1, at: bank, retry: .never) }
+            try await workflow.consume("orders", from: \.orders) { scope, _ in
+                try await scope.transfer(1, at: bank, retry: .never)
+            }
+        }
+        billing.node.confirmsPlans = false
+        try #require(bank.state.payments.isEmpty)
+        try billing.settle(
+            consumes ? .redeliver(queue: "orders:failed", message: nil, to: nil, body: nil) : .recover)
+        try billing.node.run(for: .seconds(5))
+        #expect(bank.state.payments == [1])
+    }
+
     @Test("A commit that throws stalls the run, and the earlier work stays")
     func failedCommitStalls() throws {
         let billing = try Billing { workflow, _ in

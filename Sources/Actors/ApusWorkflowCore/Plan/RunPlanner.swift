@@ -336,9 +336,7 @@ struct RunPlanner {
             }
             switch entry.operation {
             case .call(let sent, _, _) where sent.request == .awaitRun: continue
-            // Every attempt of such a step was rejected or never sent (W320).
-            case .step(.failed, _, _, _)
-            where entry.operation.isIrreversibleStep && !entry.operation.isOutcomeUnknown: continue
+            case .step where entry.operation.isRejectedIrreversibleStep: continue
             case .step(_, attempts: 1..., _, _), .call, .send: plan.repeatedEffects.append(entry.path)
             case .turn(.completed): plan.repeatedTurns.append(entry.path)
             case .loop: if hasPrunedWork(entry) { plan.repeatedLoops.append(entry.path) }

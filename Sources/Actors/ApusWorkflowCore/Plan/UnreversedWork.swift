@@ -40,10 +40,18 @@ package struct UnreversedWork {
 }
 
 extension HistoryOperation {
-    /// Whether this is a failed step that was limited to one attempt. A step that has not recorded its limit
-    /// counts if its outcome is unknown.
+    /// Whether this is a failed irreversible step whose attempts were all rejected or never sent (W320).
+    var isRejectedIrreversibleStep: Bool {
+        guard case .step(.failed, _, _, _) = self else { return false }
+        return isIrreversibleStep && !isOutcomeUnknown
+    }
+
+    /// Whether this is a failed step that was limited to one attempt, which may have taken effect. A step
+    /// that has not recorded its limit counts if its outcome is unknown.
     var isFailedSingleAttempt: Bool {
-        guard case .step(.failed, attempts: 1..., let log, _) = self else { return false }
+        guard case .step(.failed, attempts: 1..., let log, _) = self, !isRejectedIrreversibleStep else {
+            return false
+        }
         return log.singleAttempt ?? log.origin?.isSingleAttempt ?? isOutcomeUnknown
     }
 }
