@@ -58,6 +58,17 @@ struct LoopRollbackTests {
         #expect(try paid(shop) == ["m1", "m2", "m3"] && shop.owed().isEmpty)
     }
 
+    @Test("W51: a deploy of `rollback: false` applies to a cancellation that precedes any replay")
+    func deployAppliesToCancellation() throws {
+        let shop = try SagaShop([:], Self.subscription { !$0.state.isDeployed })
+        try shop.node.run(for: .seconds(150))
+        try shop.send(.pause(reason: "deploy"))
+        shop.deploy()
+        try shop.send(.cancel(rollback: true))
+        try shop.node.run(for: .minutes(1))
+        #expect(try shop.status() == "cancelled" && paid(shop) == ["m1", "m2"])
+    }
+
     @Test("W51: a deploy of `rollback: false` keeps the rollbacks that are already due")
     func deployKeepsDueRollbacks() throws {
         let shop = try SagaShop(["refund": .busy], Self.subscription { !$0.state.isDeployed })

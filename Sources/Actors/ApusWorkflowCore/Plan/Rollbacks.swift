@@ -43,6 +43,19 @@ package struct Rollbacks {
         }
     }
 
+    /// Whether a rollback of the whole run, and not only of a part of it, has had an attempt.
+    package var haveBegunForRun: Bool {
+        all.contains { hasBeenAttempted($0) && !history.isCaught($0.index, besides: []) }
+    }
+
+    private func hasBeenAttempted(_ node: Node) -> Bool {
+        guard case .rollback(let state, let attempts, _, _)? = history.recordedOperation(at: node) else {
+            return false
+        }
+        if case .completed = state { return true }
+        return attempts > 0 || !calls(of: node).isEmpty
+    }
+
     private func nodes(where matches: (RollbackStatus) -> Bool) -> [Node] {
         var found: [(sequence: UInt64, node: Node)] = []
         for index in history.items.indices {

@@ -14,9 +14,18 @@ struct LoopRollbacks {
     /// Adopts the rule of a loop that the code has reached.
     func enter(_ loop: Node, rollback: Bool?) {
         shared.core.setLacksRollbackRule(rollback == nil, of: loop)
-        // Earlier code may have finished iterations under another rule. A rollback in progress keeps them.
-        guard rollback == false, shared.core.rollbackCause == nil, host.replayCheck == nil else { return }
-        discard(iterations.finishedRollbacks(of: loop), of: loop)
+        guard rollback == false, host.replayCheck == nil else { return }
+        // Earlier code may have finished iterations under another rule.
+        let finished: [Node] = iterations.finishedRollbacks(of: loop)
+        if finished.isEmpty || keepsEarlierRule { return }
+        discard(finished, of: loop)
+    }
+
+    /// Whether a rollback of the run has begun, or precedes a command that repeats the reversed work. A
+    /// cancellation can be the first replay of the new code, so it counts only from its first attempt.
+    private var keepsEarlierRule: Bool {
+        guard shared.core.rollbackCause != nil else { return false }
+        return shared.core.record.pendingCommand != nil || Rollbacks(in: shared.core.history).haveBegunForRun
     }
 
     func leave(failed loop: Node) { shared.core.setLacksRollbackRule(false, of: loop) }
