@@ -356,6 +356,26 @@ struct IrreversibleTests {
         #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
     }
 
+    @Test("A completed step that a deploy makes irreversible makes only the earlier work final")
+    func deployAdoptsCompletedStep() throws {
+        let shop = try SagaShop { workflow, provider in
+            try await workflow.use("debit", of: provider)
+            if provider.state.isDeployed {
+                try await workflow.irreversible("pay", input: 1) { cents, _ in cents }
+            } else {
+                try await workflow.step("pay", input: 1) { cents, _ in cents }
+            }
+            try await workflow.use("fee", of: provider)
+            try await workflow.idle()
+        }
+        try shop.node.run(for: .seconds(5))
+        try shop.send(.pause(reason: "deploy"))
+        shop.deploy()
+        try shop.send(.cancel(rollback: true))
+        try shop.node.run(for: .minutes(1))
+        #expect(try shop.status() == "cancelled" && shop.provider.open.map(\.service) == ["debit"])
+    }
+
     @Test("A plain step that a deploy makes irreversible keeps its key, and its errors count as unknown")
     func deployAdoptsStep() throws {
         let bank = Bank([Self.cents: [.losesResponse, .rejects]])

@@ -107,6 +107,11 @@ package struct Rollbacks {
         return history.rollbacks(under: extent)
     }
 
+    /// Returns the rollbacks that a recorded checkpoint covers, and that are not due.
+    package func notDue(before checkpoint: Node) -> [Node] {
+        discarded(by: checkpoint).prefix { id(of: $0) < id(of: checkpoint) }.filter { !isDue($0) }
+    }
+
     package var hasDeferred: Bool { !history.deferredRollbacks.all.isEmpty }
 
     /// Whether a rollback stands for the rollbacks that a loop has pruned, so that no code can perform it.

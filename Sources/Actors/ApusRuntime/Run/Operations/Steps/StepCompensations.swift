@@ -24,6 +24,14 @@ struct StepCompensations {
         return operations
     }
 
+    /// Discards the compensations that precede the recorded result of an irreversible step, which earlier
+    /// code may have run as a plain step (W320). Those that are already due remain.
+    func makeFinal(beforeReplayed step: WorkflowCore.Node) {
+        guard host.replayCheck == nil else { return }
+        let earlier: [WorkflowCore.Node] = Rollbacks(in: shared.core.history).notDue(before: step)
+        if !earlier.isEmpty { host.addToCommit(earlier.flatMap(table.delete)) }
+    }
+
     /// Adds the compensation of a step that has failed, and returns the operations for the step's record.
     func add(
         failed request: StepRequest, at step: WorkflowCore.Node, result: OperationResult?

@@ -14,6 +14,7 @@ extension StepRunner {
             // Only tests switch this rule off, which makes a completed step run again.
             case .completed(let value) where host.settings.rules.contains(.recordedSteps):
                 compensations.register(request, at: node, result: .recorded(value))
+                if request.isIrreversible { compensations.makeFinal(beforeReplayed: node) }
                 return .success(.recorded(value))
             case .failed(let failure, let timedOut):
                 compensations.register(request, at: node, result: nil)
@@ -23,6 +24,7 @@ extension StepRunner {
                         failures: log.failures))
             case .uncommitted(let value, let failure):
                 compensations.register(request, at: node, result: .recorded(value))
+                if request.isIrreversible { compensations.makeFinal(beforeReplayed: node) }
                 return .failure(
                     recorder.error(
                         at: node, failure: failure, timedOut: false, attempts: attempts,
