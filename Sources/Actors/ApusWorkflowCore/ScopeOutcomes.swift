@@ -17,6 +17,29 @@ package struct ScopeOutcomes {
         }
     }
 
+    /// Returns the rollbacks that are not due in the failed branches of a join, or in a failed body. The code
+    /// that catches the fork's error could reverse that work itself.
+    package func rollbacksOfFailures(in fork: Node, endingAs operation: HistoryOperation) -> [Node] {
+        unusedBranches(of: fork, endingAs: operation)
+            .filter { $0.record.role == .failedBody || (operation.kind == .join && $0.record.hasFailed) }
+            .flatMap { history.rollbacks(under: $0.scope) }
+            .filter { !Rollbacks(in: history).isDue($0) }
+    }
+
+    /// Whether the last operation of a scope is a fork that has failed without compensating its failed
+    /// branches, as releases up to 0.11 did.
+    package func endsWithUncompensatedFailure(_ scope: Node) -> Bool {
+        guard let rollback = history.lastRollback(under: scope),
+            let fork = history.ancestors(of: rollback).first(where: { history.parent(of: $0) == scope }),
+            let end = history.entry(at: fork),
+            !rollbacksOfFailures(in: fork, endingAs: end.operation).isEmpty
+        else { return false }
+        return history.items[Int(scope.index)].children.values.allSatisfy { child in
+            history.items[Int(child)].entry?.isAttachment == true
+                || history.firstSequence(under: child) <= end.sequence
+        }
+    }
+
     /// Whether an earlier execution has continued after a scope, so that its failure only replays.
     package func hasContinued(after scope: Node) -> Bool {
         if history.hasEnded(scope) { return true }

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusWorkflowCore
 import Testing
 
 @testable import WorkflowTrials
@@ -56,6 +57,29 @@ struct ScopeResultTests {
         }
         #expect(try shop.status() == "completed" && shop.paid() == 100)
         #expect(services(shop) == ["wallet"])
+    }
+
+    @Test("W280: a stored failure without a mark is recognized until the run continues")
+    func uncompensatedFailureIsRecognized() {
+        func isRecognized(followedBy later: [([PathComponent], HistoryOperation)]) -> Bool {
+            let failed = BranchRecord(name: "work", outcome: .completed(value: []), role: .failedBody)
+            let stored: [([PathComponent], HistoryOperation)] = [
+                ([.name("scope"), .name("work"), .name("card"), .iteration(0)], .unstartedRollback),
+                ([.name("scope")], .race([failed])),
+            ]
+            var history = WorkflowCore(startedAt: 0)
+            for (path, operation) in stored + later {
+                history.restore(
+                    HistoryEntry(
+                        sequence: history.nextSequence, path: HistoryPath(path), recordedAt: 0,
+                        operation: operation))
+            }
+            return ScopeOutcomes(in: history).endsWithUncompensatedFailure(.root)
+        }
+        let mark: [PathComponent] = [.name("scope"), .name("work"), .name("(no result)")]
+        #expect(isRecognized(followedBy: []))
+        #expect(!isRecognized(followedBy: [([.name("refund")], .version(2))]))
+        #expect(!isRecognized(followedBy: [(mark, .mark(.noResult(reason: "unused")))]))
     }
 
     /// Pays for two items. The second then fails, and the first waits for an order.

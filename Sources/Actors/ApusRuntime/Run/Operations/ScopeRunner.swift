@@ -260,6 +260,9 @@ struct ScopeRunner {
         recorder.review?.requireKnownWaits(at: name, in: scope)
         // A run that passed this point before the marker existed uses version 1, which needs no entry.
         if shared.core.hasPassed(name, in: scope) { return 1 }
+        // An uncompensated failure has reached its `catch` block, even if that block has no record yet.
+        let isNew: Bool = !recorder.contains(name, in: scope)
+        if isNew, ScopeOutcomes(in: shared.core.history).endsWithUncompensatedFailure(scope) { return 1 }
         let (node, recorded) = try recorder.visit(name, kind: .version, in: scope)
         guard case .version(let version) = recorded else {
             stage(.version(latest), at: node)
