@@ -40,11 +40,8 @@ struct ScopeResultTests {
         try shop.node.send(#""stop""#, to: "stops", of: SagaShop.sale)
     }
 
-    @Test(
-        "W280: a scope that throws is refunded before the fallback", arguments: Form.allCases,
-        [FormatVersion.v10, .current])
-    func failedScopeIsRefundedFirst(form: Form, format: FormatVersion) throws {
-        let shop = try SagaShop(["ship": .rejecting], format: format) { workflow, provider in
+    private func shopWithFallback(after form: Form, format: FormatVersion = .current) throws -> SagaShop {
+        try SagaShop(["ship": .rejecting], format: format) { workflow, provider in
             do {
                 try await Self.run(form, in: &workflow) { scope in
                     try await scope.pay(provider)
@@ -55,8 +52,24 @@ struct ScopeResultTests {
                 try await workflow.pay(provider, by: balance == 0 ? "wallet" : "too early")
             }
         }
+    }
+
+    @Test("W280: a scope that throws is refunded before the fallback", arguments: Form.allCases)
+    func failedScopeIsRefundedFirst(form: Form) throws {
+        let shop: SagaShop = try shopWithFallback(after: form)
         #expect(try shop.status() == "completed" && shop.paid() == 100)
         #expect(services(shop) == ["wallet"])
+    }
+
+    @Test("W280: a refund that release 0.11 would not make waits for the upgrade", arguments: Form.allCases)
+    func refundAwaitsUpgrade(form: Form) throws {
+        let shop: SagaShop = try shopWithFallback(after: form, format: .v10)
+        let stalls: Bool = form != .race && form != .attempt
+        #expect(try shop.status() == (stalls ? "stalled" : "completed"))
+        #expect(services(shop) == [stalls ? "card" : "wallet"])
+        shop.node.store.formatVersion = .current
+        try shop.node.run(for: .minutes(5))
+        #expect(try shop.status() == "completed" && shop.paid() == 100 && services(shop) == ["wallet"])
     }
 
     @Test("W280: a stored failure without a mark is recognized until the run continues")

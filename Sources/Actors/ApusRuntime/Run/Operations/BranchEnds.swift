@@ -29,6 +29,16 @@ struct BranchEnds {
         host.addToCommit(scopeEnds.add(.provisional, to: branch) + scopeEnds.hold(branch))
     }
 
+    /// Stalls the run instead of compensating a failed branch while release 0.11 can continue the run. Its
+    /// program would reverse that work again in a `catch` block.
+    func requireFormat(toEnd fork: Node, as outcome: HistoryOperation) throws(RunClosed) {
+        if host.formatVersion.supports(.branchRoles) { return }
+        let rollbacks: [Node] = outcomes.rollbacksOfFailures(in: fork, endingAs: outcome)
+        guard RunPlans(host, shared).mayHaveEffect(anyOf: rollbacks) else { return }
+        try recorder.requireFormat(
+            .branchRoles, for: "compensating the failed work of \"\(history.path(of: fork))\"")
+    }
+
     /// Releases the messages of the branches that a fork cancels, unless their work is still undecided.
     /// - Throws: `RunClosed`, without any change, if the run stalls because a dead-letter queue is full.
     func releaseOrHoldMessages(of branches: [Node], in fork: Node) throws(RunClosed) -> RunChange {

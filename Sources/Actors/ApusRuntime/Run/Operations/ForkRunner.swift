@@ -331,6 +331,7 @@ struct ForkRunner {
         let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
         let released: RunChange
         do {
+            try ends.requireFormat(toEnd: node, as: outcome)
             released = try ends.releaseOrHoldMessages(of: scopes(of: fork, ended: false), in: node)
         } catch {
             // The run has stalled, and its replay ends this fork again.
