@@ -7,16 +7,18 @@ extension ActorError {
     ///   - cause: The code of the error that ended the action. A crash counts as a move.
     ///   - lastTurn: The name of the last committed turn, if it has one.
     static func actionInterrupted(
-        _ subject: String, by cause: Code = .actorMoved, changeCount: Int, lastTurn: String? = nil
+        _ subject: String, by cause: Code?, changeCount: Int, lastTurn: String? = nil
     ) -> ActorError {
         let changes: String = changeCount == 1 ? "1 change" : "\(changeCount) changes"
-        let turn: String = lastTurn.map { ", last turn \"\($0)\"" } ?? ""
+        let facts: [String] = [cause?.description, lastTurn.map { "last turn \"\($0)\"" }].compactMap { $0 }
+        let details: String = facts.isEmpty ? "" : " (\(facts.joined(separator: ", ")))"
         var error = ActorError(
             .actionInterrupted,
             """
-            \(subject) was interrupted after \(changes) (\(cause)\(turn)), and does not start again; check \
+            \(subject) was interrupted after \(changes)\(details), and does not start again; check \
             its effects before you repeat it
-            """, metadata: ["cause": cause.description, "changes": String(changeCount)])
+            """, metadata: ["changes": String(changeCount)])
+        error.metadata["cause"] = cause?.description
         error.metadata["lastTurn"] = lastTurn
         error.followsChange = true
         return error

@@ -107,7 +107,7 @@ final class ActionOutcomes {
     private func mark(_ turns: StoredTurns, _ host: any PartHost) throws(ActorError) -> [TurnOperation] {
         let canBeRetried: Bool = !turns.hasExpired(at: host.now) || host.isUnfinished(turns.request)
         guard canBeRetried, try deduplication.lookUp(turns.request, host) == .new else { return [] }
-        let error: ActorError = .actionInterrupted("the action", changeCount: turns.ids.count)
+        let error: ActorError = .actionInterrupted("the action", by: nil, changeCount: turns.ids.count)
         return deduplication.storeOutcome(turns.request, .result(.failure(error)), host)
     }
 }
