@@ -115,7 +115,7 @@ struct PromptOriginTests {
     func encodingsAreCompatible() throws {
         let key = CallKey(message: .start(of: 1), place: 0)
         let call = PendingCall(
-            key: key, call: ToolCall(id: "a", name: "f"), needsApproval: false, isWorkflow: true)
+            key: key, call: ToolCall(id: "a", name: "f"), needsApproval: false, runsInAnswerLoop: true)
         #expect(try PayloadCoding.encode(CallBatch(calls: [call])) == PayloadCoding.encode([call]))
         let json = try PayloadCoding.encode(CallBatch(calls: [call], origin: PromptOrigin(metadata: [:])))
         #expect(try PayloadCoding.decode([PendingCall].self, from: json).map(\.key) == [key])

@@ -199,6 +199,23 @@ struct ToolTests {
         #expect([effects.count("pay"), effects.count("weather")] == [2, 1])
     }
 
+    @Test("The idempotency key of a step tool does not depend on the number of model attempts")
+    func modelAttemptsKeepKeys() async throws {
+        let effects = Effects()
+        for failures in 0..<3 {
+            let attempts = Atomic<Int>(0)
+            let model = ScriptedModel { request in
+                if attempts.add(1, ordering: .relaxed).oldValue < failures {
+                    throw ModelError(.unavailable, "overloaded")
+                }
+                return request.messages.count == 1 ? .call("weather", ["city": "Rome"]) : .text("Sunny.")
+            }
+            let node = try await TestNode(model: model) { $0.effects = effects }
+            #expect(try await node.ask(Prompt("Go", id: "m")).toolUses.map(\.state) == [.succeeded])
+        }
+        #expect(effects.count("weather") == 1)
+    }
+
     @Test("mayDecide rejects a caller's approval")
     func mayDecideRejectsApproval() async throws {
         let node = try await TestNode(model: ScriptedModel(.call("forbidden"))) {

@@ -14,7 +14,12 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// history, so that a replay follows them even if a deploy changes the tools.
     private struct Reply: Codable, Sendable {
         struct CallPlan: Codable, Sendable {
-            var needsApproval, isWorkflow: Bool
+            private enum CodingKeys: String, CodingKey {
+                case needsApproval, workflowKind
+                case runsInAnswerLoop = "isWorkflow"
+            }
+
+            var needsApproval, runsInAnswerLoop: Bool
             var workflowKind: WorkflowToolKind?
         }
 
@@ -28,7 +33,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             let calls = zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
                 PendingCall(
                     key: CallKey(message: step, place: place), call: pair.0,
-                    needsApproval: pair.1.needsApproval, isWorkflow: pair.1.isWorkflow,
+                    needsApproval: pair.1.needsApproval, runsInAnswerLoop: pair.1.runsInAnswerLoop,
                     workflowKind: pair.1.workflowKind)
             }
             return CallBatch(calls: calls, origin: origin)
@@ -75,16 +80,19 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
 
     /// Runs the answer's steps. Returns `false` if a stop signal cancelled them.
     ///
-    /// The steps run in a branch that a stop signal cancels. If a step calls a workflow tool, its tool calls
-    /// run outside that branch, so that a stop does not cancel the tool's compensation.
+    /// The steps run in a branch that a stop signal cancels. Tool calls run outside that branch, so that a
+    /// stop does not cancel a tool's compensation. Their paths, and therefore their idempotency keys, then
+    /// do not count the model's attempts, whose number can differ after a restore.
     private func runUntilStopped(
         _ toolbox: Toolbox<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws -> Bool {
         let isStop: @Sendable (ChatSignal) -> Bool = { [exchange] in $0 == .stopped(exchange: exchange) }
-        return try await workflow.loop("answer", rollback: true) { loop in
+        return try await workflow.loop("answer", state: AnswerProgress(), rollback: true) {
+            (loop, answer) -> LoopStep<Bool> in
+            let start: CallProgress = answer.nextCall ?? CallProgress()
             let outcome = try await loop.run("work", until: \.chat.signals, where: isStop) {
                 [self] branch -> CallBatch in
-                try await branch.loop("steps", state: CallProgress(), rollback: true) { loop, progress in
+                try await branch.loop("steps", state: start, rollback: true) { loop, progress in
                     try await runStep(toolbox, &progress, &loop)
                 }
             }
@@ -92,13 +100,14 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             guard !batch.calls.isEmpty else { return .done(true) }
             try await CallRunner(toolbox: toolbox, watchesForStop: true, origin: batch.origin).run(
                 batch.calls, in: &loop)
+            answer.nextCall = batch.progress
             return .again
         }
     }
 
-    /// Makes one model attempt and runs the resulting tool calls.
+    /// Makes one model attempt.
     /// - Returns: `.again` to continue, an empty batch if the answer is finished, or `.done` with the pending
-    ///   calls if they include a workflow tool, in which case the caller runs them.
+    ///   calls, which the caller runs.
     private func runStep(
         _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
     ) async throws -> LoopStep<CallBatch> {
@@ -114,7 +123,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             originAtPlan.withLock { $0 = origin }
             return plan
         }
-        let batch: CallBatch
+        var batch: CallBatch
         var isPaused = false
         switch plan {
         case .end: return .done(CallBatch())
@@ -148,7 +157,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         progress.detour = nil
         let calls = batch.calls
         if isPaused, calls.isEmpty { return .again }
-        guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(batch) }
+        if progress.limitsLaterCalls { batch.progress = progress }
+        guard !calls.isEmpty, !calls.contains(where: \.runsInAnswerLoop) else { return .done(batch) }
+        // These calls were planned by an earlier release, or are resumed before the first model attempt.
         try await CallRunner(toolbox: toolbox, watchesForStop: false, origin: batch.origin).run(
             calls, in: &workflow)
         return .again
@@ -201,7 +212,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 let continues = response.finishReason.isNormal || response.finishReason == .length
                 let treatments = response.message.toolCalls.prefix(continues ? Self.callsMax : 0).map {
                     Reply.CallPlan(
-                        needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0),
+                        needsApproval: toolbox.needsApproval($0), runsInAnswerLoop: true,
                         workflowKind: toolbox.workflowKind(of: $0))
                 }
                 let origin = treatments.isEmpty ? nil : originAtPlan.withLock { $0 }

@@ -52,8 +52,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
         // The result's turn discards the call's rollbacks, except in the histories of earlier releases. The
-        // checkpoint covers those.
-        guard pending.isWorkflow, output != nil else { return }
+        // checkpoint covers those, and those releases expect it after any call with this flag.
+        guard pending.runsInAnswerLoop, output != nil else { return }
         try await ScopeEffects.checkpoint("result-stored", in: workflow)
     }
 

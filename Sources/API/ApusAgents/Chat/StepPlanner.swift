@@ -3,10 +3,17 @@ import ApusModels
 
 /// A tool call that has no result yet.
 struct PendingCall: Codable, Sendable {
+    private enum CodingKeys: String, CodingKey {
+        case key, call, needsApproval, workflowKind
+        case runsInAnswerLoop = "isWorkflow"
+    }
+
     var key: CallKey
     var call: ToolCall
     var needsApproval: Bool
-    var isWorkflow: Bool
+    /// Whether the call's batch runs outside the loop of model attempts. Earlier releases set this only for a
+    /// workflow tool, but follow it for any tool, so every release gives a recorded call the same path.
+    var runsInAnswerLoop: Bool
     var workflowKind: WorkflowToolKind?
 }
 
@@ -62,6 +69,9 @@ struct CallProgress: Codable, Sendable {
     /// Whether the provider has rejected the conversation of the current step as too long.
     var hasOverflowed: Bool { rejectedTokens < .max }
 
+    /// Whether an overflow or a failed summary also affects the answer's later model calls.
+    var limitsLaterCalls: Bool { contextTokensMax != nil || skipsCompaction }
+
     private var haveFallbacksFailed: Bool {
         guard case .fallbacksFailed = detour else { return false }
         return true
@@ -111,7 +121,7 @@ struct StepPlanner: Sendable {
             let pending = stored.calls.filter { !$0.row.state.isFinished }.map { call, row in
                 PendingCall(
                     key: row.key, call: call, needsApproval: row.state == .awaitingApproval,
-                    isWorkflow: toolbox.isWorkflow(call), workflowKind: toolbox.workflowKind(of: call))
+                    runsInAnswerLoop: toolbox.isWorkflow(call), workflowKind: toolbox.workflowKind(of: call))
             }
             guard pending.isEmpty else {
                 turn.open(row.step.stream)
