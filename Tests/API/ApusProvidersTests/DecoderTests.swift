@@ -92,6 +92,21 @@ struct OpenAIDecoderTests {
         #expect(summary(repeated) == ["a f {}", "a_1 f {}"])
     }
 
+    @Test("A chunk that repeats a finished call adds no call, unless its arguments differ")
+    func repeatedCallIsDropped() throws {
+        func calls(endingWith arguments: String) throws -> [String] {
+            let response = try decodeCalls(
+                #"{"index":0,"id":"a","function":{"name":"f","arguments":"{\"x\":1,"}}"#,
+                #"{"index":0,"function":{"arguments":"\"y\":2}"}}"#,
+                #"{"index":0,"id":"a","function":{"name":"f","arguments":\#(arguments)}}"#)
+            return summary(response)
+        }
+        for same in [#""{\"x\":1,\"y\":2}""#, #"{"y": 2, "x": 1}"#] {
+            #expect(try calls(endingWith: same) == [#"a f {"x":1,"y":2}"#])
+        }
+        #expect(try calls(endingWith: #"{"x":1,"y":3}"#).count == 2)
+    }
+
     @Test("Unknown fields of calls and messages are sent back byte for byte")
     func unknownFieldsRoundTrip() throws {
         let signature = #""extra_content":{"google": {"thought_signature":"a\/\u003d"},"n":1.50}"#

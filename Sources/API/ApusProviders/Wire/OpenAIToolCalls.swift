@@ -19,6 +19,9 @@ struct OpenAIToolCalls: Sendable {
         }
     }
 
+    private static let knownFields: Set<String> = ["index", "id", "type", "function"]
+    private static let comparedDepthMax: Int = 32
+
     private let idPrefix: String
     private var calls: [Call] = []
 
@@ -31,6 +34,10 @@ struct OpenAIToolCalls: Sendable {
         let id = piece["id"]?.nonEmptyString
         let name = function["name"]?.nonEmptyString
         let arguments = function["arguments"] ?? ""
+        if let repeated = repeatedCallIndex(index: index, id: id, name: name, arguments: arguments) {
+            calls[repeated].unknownFields.merge(json, except: Self.knownFields)
+            return []
+        }
         let place =
             continuedCallIndex(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
         if place == calls.count {
@@ -39,7 +46,7 @@ struct OpenAIToolCalls: Sendable {
             while calls.contains(where: { $0.id == unique }) { unique += "_\(place)" }
             calls.append(Call(index: index, serverID: id, id: unique))
         }
-        calls[place].unknownFields.merge(json, except: ["index", "id", "type", "function"])
+        calls[place].unknownFields.merge(json, except: Self.knownFields)
         // Some servers send the arguments as an object instead of a string.
         var added =
             arguments.isObject
@@ -54,6 +61,36 @@ struct OpenAIToolCalls: Sendable {
         }
         if !added.isEmpty { deltas.append(.toolCallArguments(id: calls[place].id, text: added)) }
         return deltas
+    }
+
+    /// Returns the position in `calls` of the finished call that a fragment repeats as a whole, as the last
+    /// chunk of some servers does. Without an ID, an equal fragment is another call.
+    private func repeatedCallIndex(index: Int?, id: String?, name: String?, arguments: RawJSON) -> Int? {
+        guard let id, let name else { return nil }
+        let text: String? = arguments.isObject ? arguments.description : arguments.string
+        return calls.firstIndex { call in
+            guard call.index == index, call.serverID == id, call.name == name, call.hasCompleteArguments,
+                let repeated = text.flatMap(RawJSON.init(parsing:)),
+                let original = RawJSON(parsing: call.arguments.text)
+            else { return false }
+            return Self.areEquivalent(original, repeated)
+        }
+    }
+
+    /// Compares values regardless of their spacing, escapes and member order, which a server changes if it
+    /// encodes the arguments again.
+    private static func areEquivalent(_ left: RawJSON, _ right: RawJSON, depth: Int = 0) -> Bool {
+        if left == right { return true }
+        guard depth < comparedDepthMax else { return false }
+        if let elements = left.elements, let others = right.elements {
+            return elements.elementsEqual(others) { areEquivalent($0, $1, depth: depth + 1) }
+        }
+        if let members = left.members, let others = right.members {
+            return members.sorted { $0.name < $1.name }.elementsEqual(others.sorted { $0.name < $1.name }) {
+                $0.name == $1.name && areEquivalent($0.value, $1.value, depth: depth + 1)
+            }
+        }
+        return left.string != nil && left.string == right.string
     }
 
     /// Returns the position in `calls` of the call that a fragment continues, or `nil` if the fragment starts
