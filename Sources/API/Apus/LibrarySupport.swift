@@ -79,6 +79,9 @@ public protocol _SubAgentKind {
 /// Controls what happens when a workflow turn or commit exceeds the state or record size limit.
 package enum OversizedTurn {
     /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
+    ///
+    /// Tools set it, because a model's choices must not stall a run. It therefore also applies to an
+    /// irreversible step that follows work which it cannot make final.
     @TaskLocal package static var shouldFail: Bool = false
 }
 

@@ -208,6 +208,8 @@ package final class StepRequest: Sendable {
     package let limit: StepLimit?
     package let formerName: String?
     package let failsIfOversized: Bool
+    /// Whether an irreversible step fails, instead of stalling the run, if it cannot make earlier work final.
+    package let failsIfMisplaced: Bool
     /// The job, if workers run the attempts instead of `effect`.
     package let job: RemoteJob?
     /// Whether the step belongs to a remote task, even if a test has replaced its workers.
@@ -238,6 +240,7 @@ package final class StepRequest: Sendable {
         isRemote = remoteInput != nil
         self.formerName = formerName
         failsIfOversized = commit != nil && OversizedTurn.shouldFail
+        failsIfMisplaced = finality != nil && OversizedTurn.shouldFail
         self.limit = limit
         self.name = name
         self.scope = scope
@@ -278,6 +281,7 @@ package final class StepRequest: Sendable {
         isRemote = false
         input = nil
         failsIfOversized = false
+        failsIfMisplaced = false
         resultType = nil
     }
 

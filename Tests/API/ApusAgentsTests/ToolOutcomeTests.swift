@@ -144,4 +144,30 @@ struct ToolOutcomeTests {
             #expect(!inBody && !inBranch, "\(error)")
         }
     }
+
+    @Test("An irreversible tool after a sub-agent's reversible tool fails, instead of stalling the chat")
+    func misplacedStepFailsCall() async throws {
+        let effects = Effects()
+        let book = Tool<Support>.workflow("book", "") { (scope, _: NoInput) -> Void in
+            try await scope.reversible("book", input: NoInput(), { _, _ in }, rollback: { _, _ in })
+        }
+        let wire = Tool<Support>.workflow("wire", "") { (scope, _: NoInput) -> Void in
+            try await scope.reversible("debit", input: NoInput()) { _, _ in
+                effects.perform("debit")
+            } rollback: { _, _ in
+                effects.perform("credit")
+            }
+            _ = try await scope.irreversible("transfer", input: NoInput()) { _, _ -> Int in
+                effects.perform("transfer")
+                return 1
+            }
+        }
+        let helper = ScriptedModel(.call("book"), .call("wire"), .text("Booked."))
+        let node = try await TestNode(model: ScriptedModel(.call("help", ["task": "Go"]), .text("Done."))) {
+            $0.extraTools = [.agent("help", "", model: helper, tools: [book, wire])]
+        }
+        #expect(try await node.ask("Go").answer.status == .completed)
+        #expect(helper.requests.last?.messages.last?.toolResults.first?.isError == true)
+        #expect(["debit", "credit", "transfer"].map(effects.count) == [1, 1, 0])
+    }
 }

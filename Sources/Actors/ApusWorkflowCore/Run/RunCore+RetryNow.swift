@@ -53,7 +53,7 @@ extension RunCore {
         stoppedStep node: Node, as state: StepState, _ failure: FailureRecord?, at time: Timestamp
     ) -> HistoryEntry? {
         // With a single attempt, the recorded number of attempts stays as it is.
-        let ticket: Ticket = reopenForCommit(node, in: .root, retry: .never)
+        let ticket: Ticket = openWithoutAttempt(node, in: .root, retry: .never)
         _ = overrule(ticket, with: failure, at: time)
         return end(ticket, as: state, at: time)
     }

@@ -66,8 +66,8 @@ extension RunCore {
         return (ticket, decision)
     }
 
-    /// Reopens a step whose body has succeeded, so that only its commit turn is retried.
-    package mutating func reopenForCommit(_ node: Node, in scope: Node, retry: RetryPolicy) -> Ticket {
+    /// Opens a step whose body does not run, because only its commit turn is retried, or it fails at once.
+    package mutating func openWithoutAttempt(_ node: Node, in scope: Node, retry: RetryPolicy) -> Ticket {
         let ticket = newTicket(at: scope)
         steps[ticket] = StepProgress(
             at: node, in: scope, retry, isRollback: false, recorded: history.recordedOperation(at: node))

@@ -66,6 +66,12 @@ struct StepRunner {
                 try inputs.check(input, of: request, named: name(of: request))
             }
             let (node, recorded) = try recorder.visit(name(of: request), kind: .step, in: request.scope)
+            if request.failsIfMisplaced, recorded == nil, let failure = irreversibles.toolFailure(at: node) {
+                let ticket = shared.core.openWithoutAttempt(node, in: request.scope, retry: request.retry)
+                let step = register(request, at: node, ticket: ticket, resuming: continuation)
+                failures.fail(step, with: failure, timedOut: false)
+                return
+            }
             if request.isIrreversible { try irreversibles.admit(node, recorded: recorded) }
             if recorded != nil { noteDeclaration(request) }
             replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
@@ -114,7 +120,7 @@ struct StepRunner {
         }
         if case .step(.commitPending(let value, _), _, _, _) = recorded {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
-            let ticket = shared.core.reopenForCommit(node, in: request.scope, retry: request.retry)
+            let ticket = shared.core.openWithoutAttempt(node, in: request.scope, retry: request.retry)
             let step = register(request, at: node, ticket: ticket, resuming: continuation)
             finish(step, encodedResult: value, result: .recorded(value))
             return
