@@ -135,6 +135,13 @@ package enum ScopeEffects {
         try await workflow.driver.hasLastingWork(in: workflow.scope)
     }
 
+    /// Whether a rollback of the scope has failed or is deferred, so that its work is still in effect.
+    package static func oweRollbacks<Definition>(
+        in workflow: borrowing Workflow<Definition>
+    ) async throws -> Bool {
+        try await workflow.driver.owesRollbacks(in: workflow.scope)
+    }
+
     /// Makes the pending rollbacks of the scope owed, because their code no longer exists.
     package static func abandonRollbacks<Definition>(
         in workflow: borrowing Workflow<Definition>, because reason: String

@@ -92,6 +92,8 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func markRepeatable(_ name: String, in scope: WorkflowCore.Node) async throws
     /// Whether a scope has work that may have succeeded, and that its compensation does not reverse.
     @concurrent func hasLastingWork(in scope: WorkflowCore.Node) async throws -> Bool
+    /// Whether a compensation in the scope has failed or is deferred.
+    @concurrent func owesRollbacks(in scope: WorkflowCore.Node) async throws -> Bool
     /// Makes the pending rollbacks of a scope owed, or reports them to the deploy check.
     @concurrent func abandonRollbacks(
         in scope: WorkflowCore.Node, because reason: String) async throws

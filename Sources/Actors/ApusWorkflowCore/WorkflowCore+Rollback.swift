@@ -21,6 +21,11 @@ extension WorkflowCore {
     /// Whether a compensation has failed or is deferred.
     package var hasFailedRollbacks: Bool { !failedRollbacks.isEmpty }
 
+    /// Whether a compensation in a scope has failed or is deferred.
+    package func hasFailedRollbacks(under scope: Node) -> Bool {
+        failedRollbacks.contains { ancestors(of: node($0)).contains(scope) }
+    }
+
     /// Returns the next compensation to run. `selection` optionally limits it to these sequence numbers.
     package func lastRollback(under scope: Node, among selection: Set<UInt64>? = nil) -> Node? {
         let last = rollbacksByAncestor[scope.index]?.last { selection?.contains($0) ?? true }

@@ -170,4 +170,16 @@ struct ToolOutcomeTests {
         #expect(helper.requests.last?.messages.last?.toolResults.first?.isError == true)
         #expect(["debit", "credit", "transfer"].map(effects.count) == [1, 1, 0])
     }
+
+    @Test("The model is warned if a rollback of the tool is owed", arguments: [false, true])
+    func owedRollbackIsReported(isOwed: Bool) async throws {
+        let hasWarning: Bool = try await isWarned { scope in
+            try await scope.turn("book") { _ in
+            } rollback: { _ in
+                if isOwed { throw ToolError("too late") }
+            }
+            throw ToolError("no crew")
+        }
+        #expect(hasWarning == isOwed)
+    }
 }

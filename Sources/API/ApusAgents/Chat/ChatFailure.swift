@@ -59,7 +59,7 @@ struct ChatFailure {
         // Leave room for the warning. A result is limited to 8 KiB, and a recorded message to 4 KiB.
         let reason: String = text.truncated(to: isPublic ? 7 << 10 : 3 << 10)
         let separator: String = reason.hasSuffix(".") ? " " : ". "
-        return ChatFailure(text: "\(reason)\(separator)The call may have had an effect.", isPublic: isPublic)
+        return ChatFailure(text: reason + separator + ToolOutput.effectWarning, isPublic: isPublic)
     }
 
     /// Returns the error of a failed step or of the first failed branch, and any other error as it is.

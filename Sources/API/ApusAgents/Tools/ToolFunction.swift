@@ -87,12 +87,14 @@ struct ToolOutput: Codable, Sendable {
     /// The maximum size of a result. Longer results are truncated so that they do not fill the model's
     /// context.
     static let bytesMax = 256 << 10
+    /// Ends the error of a call whose work may remain. Stored results are recognized by this text.
+    static let effectWarning: String = "The call may have had an effect."
     static let stopped = ToolOutput(
-        error: "The answer was stopped before this call finished. The call may have had an effect.")
+        error: "The answer was stopped before this call finished. \(effectWarning)")
     static let toolChanged: Self = ToolOutput(
         error: "The tool was changed or removed during this call. Any effects were not rolled back.")
     static let restarted = ToolOutput(
-        error: "The agent was restarted before this call finished. The call may have had an effect.")
+        error: "The agent was restarted before this call finished. \(effectWarning)")
 
     let content: String
     let isError: Bool

@@ -205,9 +205,19 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         case .failure(let error): failure = ChatFailure(toolCallError: error)
         }
         try await endDelegation?(&workflow, site)
-        // A sub-agent's finished calls can stay in effect, and the caller's model has not seen them.
-        let output = ToolOutput(failure, mayHaveHadEffect: functions[call.name]?.isAgent == true)
+        let output = try await errorResult(of: call, after: failure, in: workflow)
         return try await fail(output, site, since: start, in: &workflow)
+    }
+
+    /// Returns the result of a workflow tool that has failed, and whose compensation has ended.
+    private func errorResult(
+        of call: ToolCall, after failure: ChatFailure, in workflow: borrowing Workflow<Definition>
+    ) async throws -> ToolOutput {
+        // A sub-agent's finished calls can stay in effect, and the caller's model has not seen them.
+        if functions[call.name]?.isAgent == true { return ToolOutput(failure, mayHaveHadEffect: true) }
+        let owesRollbacks: Bool = try await ScopeEffects.oweRollbacks(in: workflow)
+        let hasWarning: Bool = failure.text.hasSuffix(ToolOutput.effectWarning)
+        return ToolOutput(failure, mayHaveHadEffect: owesRollbacks && !hasWarning)
     }
 
     /// Returns whether the recorded operations of a call are compatible with the tool's current kind.

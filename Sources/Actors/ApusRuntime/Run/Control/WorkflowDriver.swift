@@ -242,6 +242,13 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
+    @concurrent func owesRollbacks(in scope: Node) async throws -> Bool {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            return shared.core.history.hasFailedRollbacks(under: scope)
+        }
+    }
+
     @concurrent func abandonRollbacks(in scope: Node, because reason: String) async throws {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
