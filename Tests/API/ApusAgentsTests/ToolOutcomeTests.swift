@@ -182,4 +182,21 @@ struct ToolOutcomeTests {
         }
         #expect(hasWarning == isOwed)
     }
+
+    @Test("An omitted call leaves a note if its outcome is unknown", arguments: [false, true])
+    func omittedCallLeavesNote(isUnknown: Bool) async throws {
+        let model = ScriptedModel { request in
+            if request.messages.contains(where: { !$0.toolResults.isEmpty }) {
+                throw ModelError(.invalidRequest, "filtered", status: 400)
+            }
+            return request.messages.last?.text == "Pay" ? .call("pay") : .text("Hello.")
+        }
+        let pay = Tool<Support>.step("pay", "", retry: .never) { (_: NoInput) -> Void in
+            throw Self.status(isUnknown ? 504 : 402)
+        }
+        let node = try await TestNode(model: model) { $0.extraTools = [pay] }
+        for text in ["Pay", "Hello"] { try await node.ask(Prompt(text)) }
+        let sent: String = try #require(model.requests.last).messages.map(\.text).joined()
+        #expect(sent.contains("may have had an effect: pay.") == isUnknown)
+    }
 }

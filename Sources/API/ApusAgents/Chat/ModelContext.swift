@@ -262,13 +262,24 @@ extension StoredMessage {
     /// Identifies a file in this message. The same blob can also be attached to other messages.
     func key(of file: Blob) -> String { "\(key.exchange)-\(key.position)-\(file.id)" }
 
-    /// The replacement for an omitted message: a note about its successful calls, so that the model does not
-    /// repeat them.
+    /// The replacement for an omitted message: a note about its calls that had or may have had an effect, so
+    /// that the model does not repeat them.
     fileprivate var placeholder: StoredMessage? {
         if key.position > 0, message.role == .user { return self }
-        let names = calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(separator: ", ")
-        let note = "[These tools ran successfully, but their results were removed: \(names).]"
-        return names.isEmpty ? nil : StoredMessage(key: key, message: .user(note))
+        let succeeded: [String] = calls.filter { $0.row.state == .succeeded }.map(\.call.name)
+        let uncertain: [String] = calls.filter { stored in
+            stored.row.state == .failed && ToolOutput.reportsEffect(stored.row.output ?? "")
+        }.map(\.call.name)
+        var notes: [String] = []
+        if !succeeded.isEmpty {
+            let names: String = succeeded.joined(separator: ", ")
+            notes.append("[These tools ran successfully, but their results were removed: \(names).]")
+        }
+        if !uncertain.isEmpty {
+            let names: String = uncertain.joined(separator: ", ")
+            notes.append("[These tools failed, but may have had an effect: \(names).]")
+        }
+        return notes.isEmpty ? nil : StoredMessage(key: key, message: .user(notes.joined(separator: "\n")))
     }
 
     /// Replaces files with notes.

@@ -95,6 +95,7 @@ struct ToolOutput: Codable, Sendable {
         error: "The tool was changed or removed during this call. Any effects were not rolled back.")
     static let restarted = ToolOutput(
         error: "The agent was restarted before this call finished. \(effectWarning)")
+    private static let unencodablePrefix: String = "The tool ran, but its result cannot be encoded as JSON"
 
     let content: String
     let isError: Bool
@@ -132,10 +133,16 @@ struct ToolOutput: Codable, Sendable {
             content = text.truncated(to: Self.bytesMax)
             isError = false
         } catch {
-            content = "The tool ran, but its result cannot be encoded as JSON: \(error)"
+            content = "\(Self.unencodablePrefix): \(error)"
             isError = true
             isWithheld = true
         }
+    }
+
+    /// Whether the stored text of an error result reports that the call had or may have had an effect.
+    static func reportsEffect(_ text: String) -> Bool {
+        text.contains(effectWarning) || text.hasPrefix(toolChanged.content)
+            || text.hasPrefix(unencodablePrefix)
     }
 
     func result(of call: ToolCall) -> ToolResult {
