@@ -76,6 +76,13 @@ public protocol _SubAgentKind {
     static var _promptQueue: String? { get }
 }
 
+/// The type in which a library records the result of a user's closure. An operator who completes the step
+/// supplies the closure's result.
+package protocol WrappedResult: Codable, Sendable {
+    /// - Parameter json: The operator's result, or `null` if it was omitted.
+    init(wrapping json: [UInt8]) throws
+}
+
 /// Controls what happens when a workflow turn or commit exceeds the state or record size limit.
 package enum OversizedTurn {
     /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.

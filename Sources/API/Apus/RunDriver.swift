@@ -306,15 +306,25 @@ extension RecordedValue {
             self = .void
             return
         }
-        let expectation: String = "\(subject) needs a result of the type \(resultType)"
-        guard json != nil || resultType is NoOutput.Type else {
+        let wrapper = resultType as? any WrappedResult.Type
+        let expectation: String =
+            wrapper == nil
+            ? "\(subject) needs a result of the type \(resultType)" : "\(subject) needs a result"
+        guard json != nil || resultType is NoOutput.Type || wrapper != nil else {
             throw .validation(expectation, field: "result")
         }
         func decode<Value: Codable & Sendable>(_ type: Value.Type) throws -> RecordedValue {
             try RecordedValue(encoding: PayloadCoding.decodeInput(type, from: (json ?? .null).bytes))
         }
+        func wrap<Value: WrappedResult>(in type: Value.Type) throws -> RecordedValue {
+            try RecordedValue(encoding: Value(wrapping: (json ?? .null).bytes))
+        }
         do {
-            self = try decode(resultType)
+            if let wrapper {
+                self = try wrap(in: wrapper)
+            } else {
+                self = try decode(resultType)
+            }
         } catch {
             let cause: String = (error as? ActorError)?.message ?? "\(error)"
             throw .validation("\(expectation): \(cause)", field: "result")

@@ -1,5 +1,7 @@
+import Apus
 import ApusAgents
 import ApusClient
+import ApusProtocol
 import ApusTesting
 import Testing
 
@@ -198,5 +200,24 @@ struct ToolOutcomeTests {
         for text in ["Pay", "Hello"] { try await node.ask(Prompt(text)) }
         let sent: String = try #require(model.requests.last).messages.map(\.text).joined()
         #expect(sent.contains("may have had an effect: pay.") == isUnknown)
+    }
+
+    @Test("An operator completes a step tool in doubt with the tool's own result")
+    func operatorSuppliesToolResult() async throws {
+        let pay = Tool<Support>.step("pay", "") { (_: NoInput) -> Void in
+            throw Unretryable("unreadable receipt", isInDoubt: true)
+        }
+        let results: [(json: String?, output: String)] = [
+            (#"{"id":"x"}"#, #"{"id":"x"}"#), (#""paid""#, "paid"), (nil, "Done."),
+            (#"{"content":"x","isError":false}"#, "x"),
+        ]
+        for (json, output) in results {
+            let model = ScriptedModel(.call("pay"), .text("Paid."))
+            let node = try await TestNode(model: model) { $0.extraTools = [pay] }
+            try await node.ask(Prompt("Go", id: "m"))
+            try await node.chat.steer(
+                .completeStep("tool", json: json.map { Payload($0) }), reason: "checked")
+            #expect(try await node.exchange("m").toolUses.map(\.output) == [output])
+        }
     }
 }

@@ -5,7 +5,7 @@ import Logging
 
 extension Tool {
     /// The text that the model receives from a tool that returns `Void`.
-    static var emptyResult: String { "Done." }
+    static var emptyResult: String { ToolOutput.emptyText }
 
     // MARK: Steps
 

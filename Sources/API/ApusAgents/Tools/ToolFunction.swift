@@ -87,6 +87,8 @@ struct ToolOutput: Codable, Sendable {
     /// The maximum size of a result. Longer results are truncated so that they do not fill the model's
     /// context.
     static let bytesMax = 256 << 10
+    /// The text that the model receives from a tool that returns `Void`.
+    static let emptyText: String = "Done."
     /// Ends the error of a call whose work may remain. Stored results are recognized by this text.
     static let effectWarning: String = "The call may have had an effect."
     static let stopped = ToolOutput(
@@ -149,5 +151,20 @@ struct ToolOutput: Codable, Sendable {
         var result = ToolResult(callID: call.id, content: content, isError: isError)
         result.files = files
         return result
+    }
+}
+
+extension ToolOutput: WrappedResult {
+    /// Converts the result with which an operator completes a step tool.
+    init(wrapping json: [UInt8]) throws {
+        guard let result = RawJSON(bytes: json) else { throw ToolError("the result is not valid JSON") }
+        // An operator can also copy the recorded form from the history of another call.
+        let recordedNames: Set<String> = ["content", "isError", "files", "isWithheld"]
+        let hasRecordedNames: Bool = result.members?.allSatisfy { recordedNames.contains($0.name) } == true
+        if hasRecordedNames, let recorded = try? JSONDecoder().decode(Self.self, from: Data(json)) {
+            self = recorded
+        } else {
+            self.init(result.isNull ? Self.emptyText : result.string ?? result.description)
+        }
     }
 }
