@@ -8,6 +8,8 @@ package enum ScopeNote: String, Sendable {
     case provisional = "(provisional)"
     /// The branch is unfinished, so the stop of an enclosing `run(until:)` reverses it.
     case unfinished = "(unfinished)"
+    /// The branch belongs to a race or a deadline that has not ended, so a stop or a destruction reverses it.
+    case undecided = "(undecided)"
     /// The scope has ended without a result, and its messages wait for its rollbacks.
     case holdsMessages = "(messages)"
     /// The loop has made the work of a finished iteration final.

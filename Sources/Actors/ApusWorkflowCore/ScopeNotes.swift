@@ -45,7 +45,10 @@ package enum ScopeNotes {
             switch core.history.form(of: scope) {
             case .plain, .stopWait: break
             case .reversibleAttempt: entries.append(add(.provisional, to: scope, in: &core))
-            case .branch, .deadlineBody: branches.append(scope)
+            case .deadlineBody: entries.append(add(.undecided, to: scope, in: &core))
+            case .branch where core.forks[parent]?.rule == .first:
+                entries.append(add(.undecided, to: scope, in: &core))
+            case .branch: branches.append(scope)
             case .stoppableBody:
                 for branch in branches { entries.append(add(.unfinished, to: branch, in: &core)) }
                 branches = []

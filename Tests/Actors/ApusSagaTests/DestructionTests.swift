@@ -115,7 +115,7 @@ struct DestructionTests {
     }
 
     /// The state of the sale when other code destroys it. Its deposit is completed work.
-    enum Moment: CaseIterable { case idle, charging, inAttempt, inHandler, rollingBack, deferred }
+    enum Moment: CaseIterable { case idle, charging, inAttempt, inDeadline, inHandler, rollingBack, deferred }
 
     /// The code that destroys the sale.
     enum Destroyer: CaseIterable { case action, asyncAction, otherActor }
@@ -130,6 +130,11 @@ struct DestructionTests {
                 _ = try await workflow.attempt("booking", rollback: true) { booking in
                     try await booking.pay(provider)
                     try await booking.sleep("wait", for: .days(1))
+                }
+            case .inDeadline:
+                try await workflow.withDeadline("hold", in: .days(1)) { (hold) -> Void in
+                    try await hold.pay(provider)
+                    try await hold.idle()
                 }
             case .inHandler:
                 try await workflow.consume("orders", from: \.orders) { (scope, _) -> Void in
@@ -150,7 +155,7 @@ struct DestructionTests {
             case .charging: ["card": .hangs]
             case .rollingBack: ["refund": .busy]
             case .deferred: ["card": .losesResponses, "refund": .busy]
-            case .idle, .inAttempt, .inHandler: [:]
+            case .idle, .inAttempt, .inDeadline, .inHandler: [:]
             }
         let destroying: Sale.Script = { workflow, _ in
             try await workflow.turn("destroy") { $0.destroy(\Sales.sale, "a") }
@@ -267,6 +272,30 @@ struct DestructionTests {
         try shop.order("lamp")
         try shop.node.run(for: .minutes(1))
         #expect(try paid(shop) == ["lamp"] && !exists(SagaShop.sale, on: shop.node))
+    }
+
+    @Test(
+        "W287: a destroying branch reverses its rival in a race, but not in a join", arguments: [false, true])
+    func destructionReversesRival(isRace: Bool) throws {
+        let shop = try SagaShop { workflow, provider in
+            let order = Branch<Sale, NoOutput>("order") { branch -> Void in
+                try await branch.pay(provider)
+                try await branch.idle()
+            }
+            let end = Branch<Sale, NoOutput>("end") { branch -> Void in
+                try await branch.sleep("open", for: .minutes(1))
+                try await branch.use("fee", of: provider, for: "fee")
+                try await branch.turn("done") { $0.destroy() }
+            }
+            if isRace {
+                _ = try await workflow.race("shop", order, end)
+            } else {
+                try await workflow.join("shop", order, end)
+            }
+        }
+        try shop.node.run(for: .minutes(5))
+        #expect(
+            try paid(shop) == (isRace ? ["fee"] : ["lamp", "fee"]) && !exists(SagaShop.sale, on: shop.node))
     }
 
     @Test("W287: a parent that awaits the actor continues after its refund, and can use its key again")

@@ -100,9 +100,9 @@ struct NestedSagaModel {
     private func keepsWork(_ position: Position, _ degree: Degree) -> Bool {
         let name: String = position.part.name
         let isUndecided: Bool = observed.verdicts[name] == nil && !observed.thrown.contains(name)
-        // A destruction keeps the completed work of a branch or a deadline, but not of an `attempt`.
-        if isDestroyed, isUndecided, position.kind.isConcurrent || position.kind == .deadline {
-            return position.isFallback || degree == .possibly || !mayHideEnds
+        // A destruction keeps the completed work of a join's branch, but not of a race or a deadline.
+        if isDestroyed, isUndecided, position.kind == .join || position.kind == .caughtJoin {
+            return degree == .possibly || !mayHideEnds
         }
         switch position.kind {
         case .loop, .finalLoop, .plainAttempt: return true

@@ -25,11 +25,18 @@ package struct InterruptedWork {
         outermostScope(around: rollback, in: scope) != nil
     }
 
+    /// Whether a rollback is provisional, or in a race or a deadline below `scope` that has not ended.
+    func dependsOnResult(_ rollback: Node, under scope: Node) -> Bool {
+        outermostScope(around: rollback, in: scope, notes: [.provisional, .undecided]) != nil
+    }
+
     /// Returns the unfinished scopes with pending rollbacks to which a stop of `body` denies their results.
     package func unfinishedScopes(in body: Node) -> [Node] {
         var seen: Set<Node> = []
         return history.rollbacks(under: body)
-            .compactMap { outermostScope(around: $0, in: body, notes: [.provisional, .unfinished]) }
+            .compactMap {
+                outermostScope(around: $0, in: body, notes: [.provisional, .unfinished, .undecided])
+            }
             .filter { seen.insert($0).inserted }
     }
 

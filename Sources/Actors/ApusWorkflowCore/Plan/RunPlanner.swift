@@ -90,27 +90,30 @@ struct RunPlanner {
         return plan
     }
 
-    /// Awaits the rollbacks that a cancellation would owe (W287). An operation in doubt may have taken
-    /// effect, so they then become owed instead.
+    /// Awaits the due rollbacks, and those of the scopes that keep their work only with a result (W287). An
+    /// operation in doubt may have taken effect, so they then become owed instead.
     private func destroy(by operation: Node?) -> RunPlan {
-        let due: [RollbackReference] = interruptedByDestruction(at: operation)
-        return run.doubts.isEmpty ? RunPlan(awaited: due) : RunPlan(abandoned: due)
+        let finished: Set<Node> = scopesFinished(by: operation)
+        var plan = RunPlan()
+        for node in pending where mayHaveEffect(node) {
+            let common: Node = history.ancestors(of: node).first(where: finished.contains) ?? .root
+            let isInterrupted: Bool =
+                rollbacks.isInHandler(node, under: common) || interrupted.dependsOnResult(node, under: common)
+            if isInterrupted || isDue(node) {
+                plan.awaited.append(rollbacks.reference(to: node))
+            } else {
+                plan.unreversed.append(rollbacks.reference(to: node))
+            }
+        }
+        if !run.doubts.isEmpty { plan.abandoned = exchange(&plan.awaited, with: []) }
+        return plan
     }
 
     /// A scope that destroys its own actor has done its work, so the scopes around `operation` count as
     /// finished.
-    private func interruptedByDestruction(at operation: Node?) -> [RollbackReference] {
-        let interrupting: [RollbackReference] = end(rollback: false).abandoned
-        guard let operation, history.recordedOperation(at: operation)?.kind != .rollback else {
-            return interrupting
-        }
-        let finished = Set([operation] + history.ancestors(of: operation))
-        return interrupting.filter { reference in
-            guard let node = rollbacks.node(of: reference), !isDue(node) else { return true }
-            let common: Node = history.ancestors(of: node).first(where: finished.contains) ?? .root
-            return rollbacks.isInHandler(node, under: common)
-                || interrupted.isProvisional(node, under: common)
-        }
+    private func scopesFinished(by operation: Node?) -> Set<Node> {
+        guard let operation, history.recordedOperation(at: operation)?.kind != .rollback else { return [] }
+        return Set([operation] + history.ancestors(of: operation))
     }
 
     // MARK: Recovering

@@ -64,7 +64,7 @@ struct BranchEnds {
     func markUnusedBranches(of fork: Node, endingAs outcome: HistoryOperation) -> [TurnOperation] {
         var operations: [TurnOperation] = []
         for branch in outcomes.unusedBranches(of: fork, endingAs: outcome) where !isStopped(branch) {
-            operations += scopeEnds.remove([.provisional, .unfinished], from: branch.scope)
+            operations += scopeEnds.remove([.provisional, .unfinished, .undecided], from: branch.scope)
             guard history.lastRollback(under: branch.scope) != nil else { continue }
             operations.append(TurnOperation(shared.core.markUnused(branch: branch.scope, at: host.now)))
         }

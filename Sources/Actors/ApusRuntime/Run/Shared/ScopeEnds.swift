@@ -89,7 +89,7 @@ struct ScopeEnds {
     func succeed(_ scope: Node) throws(RunClosed) {
         guard history.mayHaveNotes else { return }
         try codeContinues(in: scope)
-        stage(remove([.provisional, .unfinished, .holdsMessages], from: scope))
+        stage(remove([.provisional, .unfinished, .undecided, .holdsMessages], from: scope))
     }
 
     /// Releases or holds the messages of an iteration or an `attempt` that has thrown.
