@@ -445,7 +445,37 @@ struct DestructionTests {
         func onDestroy(_ turn: inout Turn<Self>) { turn.state.notes.append("destroyed") }
     }
 
+    /// Destroys itself after any failure. The key `caught` catches the failure of its last step.
+    private struct Parcel: DurableActor {
+        let provider: SagaProvider
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.reversible("card", input: SagaProvider.Request(order: "lamp")) {
+                try await provider.perform("card", $0, key: $1.idempotencyKey)
+            } rollback: {
+                try await provider.reverse($0, key: $1.idempotencyKey)
+            }
+            do {
+                try await workflow.step("mail") { () -> Void in throw Unretryable("rejected") }
+            } catch is StepFailure where workflow.key.description == "caught" {}
+        }
+
+        func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) { turn.destroy() }
+    }
+
+    @Test(
+        "W287: `onFailure` of a step neither loses a refund nor causes one", arguments: ["caught", "thrown"])
+    func hookOfStepKeepsRollbacks(key: String) throws {
+        let provider = SagaProvider()
+        let node = try SteppedNode(Orders(parcel: Parcel(provider: provider)))
+        try node.submit(.create(input: nil), to: "parcel/\(key)")
+        try node.run(for: .minutes(3))
+        #expect(provider.state.effects.count == 1 && provider.balance == (key == "caught" ? 100 : 0))
+        #expect(try exists("parcel/\(key)", on: node) == (key == "caught"))
+    }
+
     private struct Orders: Registry {
+        var parcel = Parcel(provider: SagaProvider())
         var order = Order(provider: SagaProvider())
         var cart = Cart(provider: SagaProvider())
     }

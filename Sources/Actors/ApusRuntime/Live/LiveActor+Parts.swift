@@ -38,8 +38,8 @@ extension LiveActor: TurnHost {
 
     var isBeingDestroyed: Bool { run.isBeingDestroyed }
 
-    func admitDestruction(by operation: WorkflowCore.Node?) throws(ActorError) {
-        try run.destruction.admit(by: operation)
+    func admitDestruction(by operation: WorkflowCore.Node?, at site: TurnSite) throws(ActorError) {
+        try run.destruction.admit(by: operation, at: site)
     }
 
     func markUsedByAction() { if lifecycle.isActive { parts.retention.markUsedByAction(self) } }

@@ -122,8 +122,9 @@ protocol TurnHost: PartHost {
     var isBeingDestroyed: Bool { get }
 
     /// Throws if the actor would have to remain for its rollbacks, and the format version cannot store that.
-    /// Also throws while an irreversible step other than `operation` is unsettled.
-    func admitDestruction(by operation: WorkflowCore.Node?) throws(ActorError)
+    /// Also throws while an irreversible step other than `operation` is unsettled, and if `onFailure`
+    /// would delete the rollbacks that the failure may need.
+    func admitDestruction(by operation: WorkflowCore.Node?, at site: TurnSite) throws(ActorError)
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
 

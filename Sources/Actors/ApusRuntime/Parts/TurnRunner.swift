@@ -99,7 +99,9 @@ struct TurnRunner {
             var turn = RecordableTurn(
                 destroysActor: effects.destroysActor, isDeletedByClient: effects.isDeletedByClient,
                 operation: operation)
-            if turn.destroysActor, !turn.isDeletedByClient { try host.admitDestruction(by: operation) }
+            if turn.destroysActor, !turn.isDeletedByClient {
+                try host.admitDestruction(by: operation, at: place)
+            }
             if let state = effects.state {
                 turn.operations = [.set(.state, state)]
                 turn.changesState = true

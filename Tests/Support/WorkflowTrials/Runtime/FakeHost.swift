@@ -112,7 +112,7 @@ final class FakeHost: TurnHost {
 
     let isBeingDestroyed: Bool = false
 
-    func admitDestruction(by operation: WorkflowCore.Node?) {}
+    func admitDestruction(by operation: WorkflowCore.Node?, at site: TurnSite) {}
 
     var storage: any ActorStorage { fakeStorage }
     var jobs: [JobRecord] { [] }

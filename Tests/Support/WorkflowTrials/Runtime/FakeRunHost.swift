@@ -134,7 +134,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func storedHistory() throws -> [HistoryEntry] {
         try base.fakeStorage.items(in: .history).map { try HistoryEntry.decode($0.body) }
     }
-    func admitDestruction(by operation: WorkflowCore.Node?) {}
+    func admitDestruction(by operation: WorkflowCore.Node?, at site: TurnSite) {}
     func random() -> Double { 0 }
     func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {
         done(.failure(.stopping))

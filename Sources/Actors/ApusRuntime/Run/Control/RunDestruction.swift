@@ -15,7 +15,7 @@ struct RunDestruction {
 
     /// Throws if a turn must not destroy the actor.
     /// - Parameter operation: The run's operation to which the turn belongs, if any.
-    func admit(by operation: Node?) throws(ActorError) {
+    func admit(by operation: Node?, at site: TurnSite) throws(ActorError) {
         if !record.hasWorkflowEnded,
             let step = UnsettledSteps.all(in: shared.core).first(where: { $0 != operation })
         {
@@ -23,6 +23,14 @@ struct RunDestruction {
                 """
                 the actor cannot be destroyed until the outcome of the irreversible step \
                 "\(run.recorder.path(of: step))" is known
+                """)
+        }
+        // Only the workflow's code decides whether a failure reverses the earlier work, and it runs later.
+        if case .hook(RunHooks.failureHook) = site, let kept = plan(after: nil)?.unreversed.first {
+            throw .notRecoverable(
+                """
+                the actor cannot be destroyed while this failure may still roll back "\(kept.operation)"; \
+                destroy it if `failure.subject` is `.run`, or in a turn after the workflow catches the error
                 """)
         }
         // An operation of the run changes its rollbacks, so only its record can be checked.

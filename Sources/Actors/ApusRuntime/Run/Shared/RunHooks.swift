@@ -10,6 +10,8 @@ struct RunHooks {
         let description: String = "it cannot destroy the actor, because its run has been restarted"
     }
 
+    static let failureHook: String = "onFailure"
+
     /// The name of the command in a `CommandRecord`.
     private static let cancelCommand: String = "cancel"
 
@@ -27,7 +29,7 @@ struct RunHooks {
 
     func onFailure(of subject: RunFailure.Subject, _ failure: FailureRecord) -> RecordableTurn {
         let failure = RunFailure(subject, type: failure.type, message: failure.message, value: failure.value)
-        return perform("onFailure") { try host.instance.handleFailure(failure, now: $0) }
+        return perform(Self.failureHook) { try host.instance.handleFailure(failure, now: $0) }
     }
 
     /// Returns nil if the kind has no such hook and no sub-agents, or if it has already run for this
