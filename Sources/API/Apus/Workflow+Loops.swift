@@ -26,7 +26,7 @@ extension Workflow {
     ///   - name: The name of the loop in the history.
     ///   - rollback: Whether a failure also reverses the finished iterations. With `false`, each finished
     ///     iteration is final. Without it, the run stalls before an iteration's first step, turn, call or
-    ///     message while an earlier iteration has a pending rollback.
+    ///     message, or when it throws, while an earlier iteration has a pending rollback.
     ///   - body: The code of one iteration.
     public mutating func loop(
         _ name: String, rollback: Bool? = nil, _ body: LoopBody<Void>

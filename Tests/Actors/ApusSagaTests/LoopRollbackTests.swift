@@ -48,6 +48,27 @@ struct LoopRollbackTests {
         #expect(paid(shop) == ["m1", "m2", "m3"])
     }
 
+    @Test(
+        "W51: without `rollback:`, an error before the second charge stalls the run",
+        arguments: [false, true])
+    func earlyErrorStalls(rollback: Bool) throws {
+        let shop = try SagaShop { workflow, provider in
+            let rule: Bool? = provider.state.isDeployed ? rollback : nil
+            try await workflow.loop("orders", rollback: rule) { (iteration) -> Void in
+                let order: String = try await iteration.next("order", from: \.orders).body
+                if order == "invalid" { throw Unretryable("no such item") }
+                try await iteration.use("card", of: provider, for: order)
+            }
+        }
+        try shop.order("lamp")
+        try shop.order("invalid")
+        try shop.node.run(for: .minutes(1))
+        #expect(try shop.status() == "stalled" && paid(shop) == ["lamp"])
+        shop.deploy()
+        try shop.node.run(for: .minutes(1))
+        #expect(try shop.status() == "failed" && paid(shop) == (rollback ? [] : ["lamp"]))
+    }
+
     @Test("W51: a deploy of `rollback: false` makes the pruned iterations final too")
     func deployMakesPrunedIterationsFinal() throws {
         let options = ActorOptions(retainedIterations: 1)

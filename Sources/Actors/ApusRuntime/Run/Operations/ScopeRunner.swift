@@ -216,6 +216,9 @@ struct ScopeRunner {
     /// rollbacks that can still reverse its work (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
+        if let reason = LoopRuleCheck(host: host, shared: shared).stallReason(beforeFailureOf: scope) {
+            throw recorder.stall("\(reason); the current iteration has thrown an error", cause: error)
+        }
         let released: RunChange = try scopeEnds.fail(scope, with: error)
         if let loop = shared.core.history.loop(of: scope) {
             loops.leave(failed: loop)

@@ -24,6 +24,20 @@ struct LoopRuleCheck {
         return "\(describeFinishedWork(of: loop)); \(Self.advice)"
     }
 
+    /// Returns the reason to stall if an error that leaves `iteration` would reverse an earlier one. A stored
+    /// run that has already continued after the error, or has begun that reversal, keeps its course.
+    func stallReason(beforeFailureOf iteration: Node) -> String? {
+        let history: WorkflowCore = shared.core.history
+        guard let loop = history.loop(of: iteration), !history.isReplayOnly(iteration),
+            iterations.loopsWithoutRule(around: iteration).contains(loop),
+            !ScopeOutcomes(in: history).hasContinued(after: iteration)
+        else { return nil }
+        let finished: [Node] = iterations.finishedRollbacks(of: loop)
+        let isReversing: Bool = shared.core.rollbackCause != nil || Rollbacks(in: history).isReversed(loop)
+        guard !isReversing, hasEffect(iterations.notDue(among: finished)) else { return nil }
+        return "\(describeFinishedWork(of: loop)); \(Self.advice)"
+    }
+
     /// Reports the loops that will stall the run after the point at which a deploy check's replay has ended.
     func reportMissingRules(to check: ReplayFindings.Reporter) {
         for loop in iterations.loopsWithoutRule where !shared.core.history.isInEndedFork(loop) {
