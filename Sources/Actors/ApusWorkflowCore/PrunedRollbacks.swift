@@ -21,7 +21,7 @@ package struct PrunedRollbacks: Hashable, Sendable {
 
     /// The limit also ends the rewriting of the entry, so that an endless loop pays nothing for it.
     package static let listedMax: Int = 100
-    static let component: PathComponent = .name("(pruned)")
+    package static let component: PathComponent = .name("(pruned)")
 
     /// The oldest operations.
     package private(set) var operations: [Operation] = []

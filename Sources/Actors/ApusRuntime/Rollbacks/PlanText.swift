@@ -20,6 +20,8 @@ struct PlanText {
         """
     static let unreversedTitle: String = "these operations are not rolled back"
 
+    private static let chatLoop: PathComponent = .name("chat")
+
     private let plan: RunPlan
 
     init(_ plan: RunPlan) { self.plan = plan }
@@ -44,7 +46,7 @@ struct PlanText {
         var certain: RunPlan = plan
         let effects: [HistoryPath] =
             Self.removeChatPaths(from: &certain.repeatedEffects)
-            + Self.removeChatPaths(from: &certain.repeatedLoops)
+            + Self.removeChatLoops(from: &certain.repeatedLoops)
             + Self.removeChatPaths(from: &certain.restartedChildren)
         let turns: [HistoryPath] = Self.removeChatPaths(from: &certain.repeatedTurns)
         let clauses: [String?] = [
@@ -63,7 +65,7 @@ struct PlanText {
         guard kind.hasChat else { return plan }
         var outside: RunPlan = plan
         _ = Self.removeChatPaths(from: &outside.repeatedEffects)
-        _ = Self.removeChatPaths(from: &outside.repeatedLoops)
+        _ = Self.removeChatLoops(from: &outside.repeatedLoops)
         _ = Self.removeChatPaths(from: &outside.restartedChildren)
         _ = Self.removeChatPaths(from: &outside.discardedRollbacks)
         // The transcript recognizes the prompt that the chat is answering when it returns.
@@ -76,13 +78,27 @@ struct PlanText {
         return outside
     }
 
-    private static func isInChat(_ path: HistoryPath) -> Bool { path.components.contains(.name("chat")) }
+    /// Whether a path is inside the loop of `Workflow.chat`, rather than in a step or a branch of that name.
+    private static func isInChat(_ path: HistoryPath) -> Bool {
+        zip(path.components, path.components.dropFirst()).contains { outer, inner in
+            guard outer == chatLoop else { return false }
+            if case .iteration = inner { return true }
+            return inner == PrunedRollbacks.component
+        }
+    }
 
     /// Removes and returns the paths that belong to the loop of `Workflow.chat`.
     private static func removeChatPaths(from paths: inout [HistoryPath]) -> [HistoryPath] {
         let removed: [HistoryPath] = paths.filter(isInChat)
         paths.removeAll(where: isInChat)
         return removed
+    }
+
+    /// Like `removeChatPaths`, for a list of loops, which can have the chat's loop itself.
+    private static func removeChatLoops(from loops: inout [HistoryPath]) -> [HistoryPath] {
+        let own: [HistoryPath] = loops.filter { $0.components.last == chatLoop }
+        loops.removeAll(where: own.contains)
+        return own + removeChatPaths(from: &loops)
     }
 
     private var consequences: String {
