@@ -1,4 +1,6 @@
+import ApusBase
 import ApusProtocol
+import ArgumentParser
 import Testing
 
 @testable import ApusCLI
@@ -16,5 +18,16 @@ struct OwedSummaryTests {
         rollback.isDeferred = nil
         summary.add(rollback)
         #expect(summary.text.contains("for the others, read each error, then retry 1 with"))
+    }
+
+    @Test("The keys of a loop's pruned rollbacks are printed whole")
+    func prunedKeysAreNotTruncated() throws {
+        let keys: [String] = (0..<100).map { "key-\($0)." }
+        var rollback = ListOwedRollbacks.Rollback()
+        rollback.operation = "legs/(pruned)"
+        rollback.input = .array(keys.map(JSONValue.string))
+        let address: ActorAddress = try AddressArguments.parse(["trip", "a"]).address
+        let text: String = rollback.lines(of: address).joined()
+        #expect(keys.allSatisfy { text.contains($0) })
     }
 }

@@ -108,12 +108,14 @@ extension ListOwedRollbacks.Rollback {
         return ProblemExample.settlement(ofRollback: id, of: operation, canRetry: canComplete, at: address)
     }
 
-    fileprivate func lines(of address: ActorAddress) -> [String] {
+    func lines(of address: ActorAddress) -> [String] {
         // Print the whole error, because its end can contain the remedy.
         let errorParts: [String] = [error.type, error.message, error.description].compactMap { $0 }
+        // The input of a loop's pruned rollbacks lists the keys that a reversal by hand needs.
+        let inputColumns: Int = operation.hasSuffix("/(pruned)") ? .max : 200
         let facts: KeyValuePairs<String, String?> = [
             "error": errorParts.joined(separator: ": "), "failed": Phrases.time(failedAt), "to": to,
-            "input": input.map { Phrases.preview($0, 200) },
+            "input": input.map { Phrases.preview($0, inputColumns) },
             "result": result.map { Phrases.preview($0, 200) },
             "step key": idempotencyKey,
             "retry": canRetry == true
