@@ -303,6 +303,8 @@ extension ActorError {
         return error
     }
 
-    /// Whether the state exceeded its size limit, which requires a code change to fix.
-    package var isStateTooLarge: Bool { code == "too_large" && metadata["what"] == "state" }
+    /// Whether the state or an event exceeded its size limit, which requires a code change to fix.
+    package var isStateOrEventTooLarge: Bool {
+        code == "too_large" && ["state", "event"].contains(metadata["what"])
+    }
 }

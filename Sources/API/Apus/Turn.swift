@@ -50,7 +50,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Sends an event to its subscribers and to all connections after the turn commits.
     ///
-    /// An event larger than 512 KiB fails the turn.
+    /// An event larger than 512 KiB fails an action, and stalls a run.
     public mutating func broadcast<Payload>(
         _ event: KeyPath<Definition.Events, Event<Payload>>, _ payload: Payload
     ) {

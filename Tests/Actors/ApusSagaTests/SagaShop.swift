@@ -106,6 +106,7 @@ struct Sale: DurableActor {
         let jobs = Queue<String>()
         let stops = Queue<String>()
     }
+    struct Events: Declarations { let shipped = Event<String>() }
     struct Actions: Declarations {
         let reserve = Action<NoInput, NoOutput> { _ in throw ActorError("sold_out", "nothing is left") }
         let add = Action<Int, NoOutput> { turn, amount in

@@ -228,6 +228,9 @@ package struct ConnectionDraft: Sendable {
 extension ConnectionLimits {
     /// Applies the size limit of every event, whether subscribers or connections receive it.
     package static func checkSize(ofEvent name: String, _ payload: [UInt8]) throws(ActorError) {
-        try ActorError.checkSize(payload.count, "the event \"\(name)\"", limit: eventBytesMax)
+        guard payload.count > eventBytesMax else { return }
+        var error: ActorError = .tooLarge("the event \"\(name)\"", limit: eventBytesMax)
+        error.metadata["what"] = "event"
+        throw error
     }
 }

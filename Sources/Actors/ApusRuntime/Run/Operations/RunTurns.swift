@@ -88,7 +88,7 @@ struct RunTurns {
     static func stallReason(for error: any Error, failsIfOversized: Bool = false) -> String? {
         switch error {
         case let error as ActorError where failsIfOversized && error.code == "too_large": nil
-        case let error as ActorError where error.isStateTooLarge: error.message
+        case let error as ActorError where error.isStateOrEventTooLarge: error.message
         case let error as ActorError where error.isRecordRejection: error.stallReason
         case let error as DatabaseError where error.reason == .unavailable: error.message
         default: nil
