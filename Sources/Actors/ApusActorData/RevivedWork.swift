@@ -11,7 +11,7 @@ package struct RevivedWork {
 
     /// Finds the work in an image, or in one of its chunks. Unreadable data counts as work.
     package init(in image: ActorImage) {
-        if let head = image.head, !Self.isSettled(run: head.run) { descriptions.append("an unfinished run") }
+        if let head = image.head, let run = Self.describeWork(ofRun: head.run) { descriptions.append(run) }
         if image.items.contains(where: { $0.space == .owedRollback }) {
             descriptions.append("owed rollbacks")
         }
@@ -29,9 +29,11 @@ package struct RevivedWork {
         return .acceptanceRequired(Acceptance(repeats: ["*"]), because: hazards, choices: choices)
     }
 
-    private static func isSettled(run: [UInt8]) -> Bool {
-        guard let record = try? RunRecord.decode(run) else { return false }
-        return record.status.hasEnded && record.rollbackRetryTime == nil
+    /// Returns nil if the run has no work left. The remedies of a failed run continue it until it is closed.
+    private static func describeWork(ofRun run: [UInt8]) -> String? {
+        guard let record = try? RunRecord.decode(run), record.status.hasEnded, record.rollbackRetryTime == nil
+        else { return "an unfinished run" }
+        return record.status == .failed && record.closer == nil ? "a failed run" : nil
     }
 
     private static func canFire(_ item: ActorImage.Item) -> Bool {

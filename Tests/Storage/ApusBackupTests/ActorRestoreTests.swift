@@ -52,7 +52,8 @@ private struct Meter: DurableActor {
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        _ = try await workflow.next("stop", from: \.stop)
+        let code: Int = try await workflow.next("stop", from: \.stop).body
+        if code < 0 { throw Unretryable("the meter is broken") }
     }
 }
 
@@ -226,6 +227,23 @@ final class ActorRestoreTests {
         try await performRequest(.destroy)
         try await runCommand()
         #expect(try await performRequest(.awaitRun) == ended)
+        try await node.stop()
+    }
+
+    @Test(
+        "D330: a deleted actor's failed run needs acceptance unless it is closed", arguments: [false, true])
+    func failedRunNeedsAcceptance(isClosed: Bool) async throws {
+        address = try #require(ActorAddress(path: "meter/a"))
+        try await performRequest(.send(queue: "stop", body: Payload("-1")))
+        _ = try? await performRequest(.awaitRun)
+        if isClosed { try await performRequest(.steer(Steering(.cancel(rollback: false)))) }
+        let image = try await backUp()
+        #expect(image.run?.status == .failed)
+        try await performRequest(.destroy)
+        var unaccepted = restore
+        unaccepted.repeats = []
+        let outcome = try? await unaccepted.apply(image, .whole, from: "then")
+        #expect((outcome != nil) == isClosed)
         try await node.stop()
     }
 
