@@ -218,6 +218,26 @@ final class ActorRestoreTests {
         try await node.stop()
     }
 
+    @Test("An on-demand backup is not chosen by default beside a continuous one")
+    func continuousBackupNeedsTime() async throws {
+        try await node.stop()
+        var configuration = NodeConfiguration(dataDirectory: scratchDirectory, port: 0)
+        configuration.backup = .init(destination: restore.folder.store)
+        node = try await Node.start(
+            RestoreKinds(), configuration: configuration,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        try await addLedgerEntry()
+        while try await restore.folder.catalogs().isEmpty { try await Task.sleep(for: .milliseconds(20)) }
+        let name: String = try await BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name
+        let refusal = await #expect(throws: OperatorFailure.self) {
+            try await self.restore.restorePoint(at: nil, of: nil)
+        }
+        #expect(try #require(refusal).description.contains("--at \(name)"))
+        #expect(try await restore.restorePoint(at: name, of: nil).name == name)
+        try await node.stop()
+    }
+
     @Test("A deleted actor without unfinished work needs no acceptance")
     func endedActorNeedsNoAcceptance() async throws {
         address = try #require(ActorAddress(path: "meter/a"))

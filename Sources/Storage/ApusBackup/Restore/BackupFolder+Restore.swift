@@ -62,8 +62,8 @@ extension BackupFolder {
     ///   - text: The value of `--at`: a time, the name of a snapshot backup, or nil for the newest data.
     ///   - cluster: The value of `--cluster`.
     ///   - actor: The actor, when restoring a single one. Gaps in other partitions are then ignored.
-    ///     Without `text`, only a snapshot backup is used, because a continuous backup's newest data is
-    ///     the actor's current state.
+    ///     A continuous backup then requires `text`, because its newest data is the actor's current state,
+    ///     and a snapshot backup may lack later changes.
     package func restorePoint(
         at text: String?, of cluster: String?, for actor: ActorAddress? = nil
     ) async throws -> RestorePoint {
@@ -169,10 +169,10 @@ extension BackupFolder {
         let wholeSecond = systemTime.map(Timeline.formattedSecond)
         // A snapshot backup is only an alternative here, so its error matters only if all else fails.
         let snapshot = try? await snapshotPoint(at: wholeSecond, of: cluster)
-        let needsSnapshot = actor != nil && text == nil
-        if needsSnapshot {
-            guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
-            return snapshot
+        if actor != nil, text == nil {
+            let alternative: String =
+                snapshot.map { ", or pass --at \($0.name) for the last on-demand backup" } ?? ""
+            throw OperatorFailure.ended("specify the time to restore with --at" + alternative)
         }
         if let point = try newestPoint(in: catalogs, or: snapshot, at: systemTime, for: actor) {
             return point
