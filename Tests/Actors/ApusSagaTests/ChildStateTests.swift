@@ -38,6 +38,19 @@ struct ChildStateTests {
         try expectRollback(of: SagaShop.payment, is: "rolledBack", balance: 0)
     }
 
+    @Test("A restart needs --repeat only if the rolled-back child keeps an effect", arguments: 0..<3)
+    func restartAsksOnlyForRemainingEffects(variant: Int) throws {
+        let child: Sale.Script = { workflow, provider in
+            if variant == 1 { try await workflow.step("mail") {} }
+            try await workflow.pay(provider)
+            if variant == 2 { try await workflow.rollbackCheckpoint("final") }
+        }
+        let shop = try SagaShop([:], child: child, Self.parent)
+        try shop.send(.cancel(rollback: true))
+        #expect(try shop.isRefused(.restart(input: nil), .rollback) == (variant > 0))
+        #expect(shop.provider.balance == (variant == 1 ? 0 : 100))
+    }
+
     @Test("A child whose checkpoint keeps its charge is not rolled back")
     func checkpointKeepsCharge() throws {
         try expectRollback(of: Self.finalPayment, is: "notRolledBack", balance: 100)

@@ -7,8 +7,21 @@ struct ChildRollbackReport {
     let state: RollbackState
     /// Why the child is not reported as rolled back.
     let detail: String?
+    /// Whether a restart of the child repeats no effect. A child that is rolled back can still have executed
+    /// operations without a rollback.
+    var isRepeatable: Bool = false
 
-    var payload: Payload { Payload.object(["rollbackState": state.rawValue, "detail": detail]) }
+    var payload: Payload {
+        Payload.object([
+            "rollbackState": state.rawValue, "detail": detail, "repeatable": isRepeatable.nilIfFalse,
+        ])
+    }
+
+    /// Whether the recorded reply to the rollback of a child reports that a restart repeats no effect.
+    static func showsRepeatableChild(in reply: [UInt8]) -> Bool {
+        guard case .success(.output(let output))? = try? ReplyRecord.decode(reply) else { return false }
+        return output["repeatable"]?.boolean == true
+    }
 
     /// Returns the state in a child's response. A response from before format version 10 is null.
     static func state(in response: [UInt8]) -> RollbackState {
@@ -87,6 +100,11 @@ extension PathComponent {
 
 extension DescribedActor {
     func rollbackReport(of run: RunRecord) throws -> ChildRollbackReport {
-        try ChildRollbackReport(of: run, entries: history(of: run).entries, owed: owedItems())
+        let history: WorkflowCore = try history(of: run)
+        var report = try ChildRollbackReport(of: run, entries: history.entries, owed: owedItems())
+        if report.state == .rolledBack {
+            report.isRepeatable = try !storedRun(run, history).hasUnreversedEffects
+        }
+        return report
     }
 }

@@ -99,10 +99,11 @@ extension DescribedActor {
         return clauses
     }
 
-    fileprivate func storedRun(_ record: RunRecord, _ history: WorkflowCore) throws -> StoredRun {
+    func storedRun(_ record: RunRecord, _ history: WorkflowCore) throws -> StoredRun {
         var run = StoredRun(record, history, at: now.rawValue, isFailure: ReplyRecord.isFailure)
         run.owed = try owedItems().work()
         run.isCodeUnchanged = partition.isCodeUnchanged(of: id, record)
+        run.isChildRepeatable = ChildRollbackReport.showsRepeatableChild
         return run
     }
 }

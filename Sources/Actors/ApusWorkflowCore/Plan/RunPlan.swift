@@ -77,7 +77,7 @@ package struct RunPlan: Sendable {
     package var unreversedChildren: [HistoryPath] = []
     /// The starts of the child runs that end with this run, and are rolled back unless they have completed.
     package var cancelledChildren: [HistoryPath] = []
-    /// The starts that are rolled back and run again. Only the child knows whether a checkpoint keeps work.
+    /// The starts that are rolled back and run again. Their children have not reported that no work remains.
     package var restartedChildren: [HistoryPath] = []
     /// The steps, calls and sends that run again without having been reversed. A recovery lists only the
     /// steps that were limited to one attempt.
@@ -193,6 +193,8 @@ package struct StoredRun {
     package var isSignal: (TakenMessage) -> Bool = { _ in false }
     /// Whether the response to the rollback of a child run shows that some of its work may remain.
     package var childKeepsWork: ([UInt8]) -> Bool = { _ in false }
+    /// Whether the response to the rollback of a child run shows that its restart repeats no effect.
+    package var isChildRepeatable: ([UInt8]) -> Bool = { _ in false }
     /// Whether the dead letter with this number is a request whose sender has received an error.
     package var isFailedRequest: (TakenMessage, _ letter: UInt64) -> Bool = { _, _ in false }
     /// Whether a failed call's action may have made changes.
@@ -242,6 +244,9 @@ package struct StoredRun {
         guard record.failure == nil, !record.status.hasEnded else { return [] }
         return heldMessages.filter { history.loop(of: $0.scope) != nil }.map(\.message)
     }
+
+    /// Whether the history has a step, a call or a send that is not reversed, also in a child run.
+    package var hasUnreversedEffects: Bool { RunPlanner(run: self).hasUnreversedEffects }
 
     /// Whether a rollback has anything to reverse. A call that returned an error has had no effect.
     package func mayHaveEffect(_ rollback: WorkflowCore.Node) -> Bool {

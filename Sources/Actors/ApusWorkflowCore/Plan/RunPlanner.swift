@@ -334,7 +334,9 @@ struct RunPlanner {
         for entry in entries.sorted(by: { $0.sequence < $1.sequence }) {
             if entry.isAttachment { continue }
             if reversed.contains(entry.path) {
-                if entry.operation.startsChild { plan.restartedChildren.append(entry.path) }
+                if entry.operation.startsChild, !isChildRepeatable(startedAt: entry.path) {
+                    plan.restartedChildren.append(entry.path)
+                }
                 continue
             }
             switch entry.operation {
@@ -346,6 +348,21 @@ struct RunPlanner {
             default: continue
             }
         }
+    }
+
+    var hasUnreversedEffects: Bool {
+        var plan = RunPlan()
+        listRepeats(of: history.entries, in: &plan)
+        return !(plan.repeatedEffects + plan.repeatedLoops + plan.restartedChildren).isEmpty
+    }
+
+    /// Whether a child has finished its rollback, and has reported that its restart repeats no effect.
+    private func isChildRepeatable(startedAt path: HistoryPath) -> Bool {
+        guard let rollback = history.node(at: path).flatMap(history.rollback),
+            case .rollback(.completed, _, _, _)? = history.recordedOperation(at: rollback),
+            case .answered(let reply)? = rollbacks.calls(of: rollback).last?.state
+        else { return false }
+        return run.isChildRepeatable(reply)
     }
 
     /// Whether a loop has finished iterations that the history no longer has, and that run again with it.

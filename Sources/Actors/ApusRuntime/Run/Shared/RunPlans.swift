@@ -82,6 +82,7 @@ struct RunPlans {
         var run: StoredRun = withoutQueues(history)
         PlannedQueues(of: host.kind, at: host.now) { host.queues.mailbox }.attach(to: &run)
         run.childKeepsWork = ChildRollbackReport.showsRemainingWork
+        run.isChildRepeatable = ChildRollbackReport.showsRepeatableChild
         return run
     }
 }
