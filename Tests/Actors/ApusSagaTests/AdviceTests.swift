@@ -220,6 +220,16 @@ struct AdviceTests {
         #expect(example.remedies(for: reason).map(\.command) == ["apus runs recover note/a"])
     }
 
+    @Test("A cancelled consumer is advised to restart before it redelivers")
+    func restartPrecedesRedelivery() throws {
+        let shop = try SagaShop { workflow, _ in try await workflow.idle() }
+        let letter: ProblemExample.Subject = .deadLetter(1, queue: "orders:failed")
+        #expect(try shop.node.commands(for: .deadLetters, letter, of: SagaShop.sale)[1] == "queues redeliver")
+        try shop.send(.cancel(rollback: true))
+        let commands: [String] = try shop.node.commands(for: .deadLetters, letter, of: SagaShop.sale)
+        #expect(commands.prefix(3) == ["queues show", "runs restart", "queues redeliver"])
+    }
+
     @Test("The advice to settle a rollback says who corrects the actor's state", arguments: [false, true])
     func settlementNamesStateChange(canRetry: Bool) throws {
         let address: ActorAddress = try #require(ActorAddress(path: "note/a"))

@@ -182,6 +182,17 @@ package struct ProblemExample: Sendable {
         }
     }
 
+    /// The command that must precede a redelivery, because a run that has ended accepts no messages.
+    private var reopening: [Remedy] {
+        if status == .cancelled, advice?.canRestart == true {
+            return [
+                remedy("The run is cancelled; to redeliver them, restart it first", "runs restart --rollback")
+            ]
+        }
+        guard status == .cancelled || status == .failed else { return [] }
+        return [remedy("The run has ended; to redeliver them, continue it first", "runs show")]
+    }
+
     private func newFiring(_ purpose: String, of schedule: String) -> Remedy {
         remedy(purpose, "schedules run", ["--name": schedule])
     }
@@ -222,8 +233,7 @@ package struct ProblemExample: Sendable {
                 remedy("Or delete the first", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
             ]
         case .deadLetter(let id, let queue):
-            return [
-                remedy("Read the dead letters", "queues show", ["--queue": queue]),
+            return [remedy("Read the dead letters", "queues show", ["--queue": queue])] + reopening + [
                 remedy(
                     "Fix the cause, then redeliver them", "queues redeliver", ["--queue": queue]),
                 remedy(
