@@ -146,7 +146,7 @@ final class Workshop: @unchecked Sendable {
             jobs[index].stage = .running
         case (.beat, .running) where simulation.randomBool(50):
             jobs[index].stage = .finishing(outcome(ofJob: index, in: simulation))
-        case (.finish(_, let outcome), _):
+        case (.finish(_, let outcome, _), _):
             if case .output = outcome { acceptedOutputs.append(index) }
             jobs[index].stage = .ended
         default: break
