@@ -95,7 +95,7 @@ def lose_majority(drill: Drill, replicas: int) -> None:
     for command in ("cluster show", "cluster nodes", "cluster partitions --troubled"):
         drill.shell(f"apus {command} | grep 'state.* unknown'")
     drill.kill_all()
-    for block in (0, 1 if replicas == 3 else 2):
+    for block in (0, 2):
         drill.follow("Recover from a lost majority", block, SURVIVORS=str(survivor.directory))
     drill.start_new_cluster()
     drill.shell(f"apus cluster show | grep '{replicas} per partition'")
@@ -108,6 +108,23 @@ def lose_majority(drill: Drill, replicas: int) -> None:
         drill.await_health()
     finally:
         returned.kill()
+
+
+def lose_majority_after_survivor(drill: Drill) -> None:
+    """The survivor is down while the others continue, so only the backup has their writes."""
+    drill.begin()
+    survivor = drill.nodes[2]
+    survivor.kill()
+    down_at = time.time()
+    wait_for("later writes", lambda: drill.acknowledged[-1][0] > down_at + 3 * LOSS_SECONDS_MAX)
+    lost_at = time.time()
+    drill.kill_all()
+    section, survivors = "Recover from a lost majority", str(survivor.directory)
+    if "complete  0 of" not in (report := drill.follow(section, SURVIVORS=survivors)):
+        raise Failure(f"an outdated survivor counts as complete: {report}")
+    drill.follow(section, 2, SURVIVORS=survivors)
+    drill.start_new_cluster()
+    drill.verify(lost_at - LOSS_SECONDS_MAX)
 
 
 def lose_everything(drill: Drill) -> None:
@@ -149,6 +166,7 @@ DRILLS: dict[str, Callable[[Drill], None]] = {
     "salvage": disk_drills.salvage_single_node,
     "majority": lambda drill: lose_majority(drill, 3),
     "majority-with-gaps": lambda drill: lose_majority(drill, 2),
+    "majority-outdated": lose_majority_after_survivor,
     "everything": lose_everything,
     "bad-deploy": undo_deploy,
 }

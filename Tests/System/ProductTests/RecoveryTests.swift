@@ -70,13 +70,38 @@ struct RecoveryTests {
             try await populate()
             try await deployment.awaitReplicas()
             await deployment.crash(deployment.nodes)
-            let first: String = deployment.directories[0]
-            let before: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
+            let majority: [String] = Array(deployment.directories.prefix(2))
+            let before: RecoveryReport = try Recovery(of: ClusterRecovery(directories: majority)).examine()
             #expect(before.partitions.values.contains { $0.condition == .complete })
-            #expect(before.doubts.contains { $0.hasPrefix("if the absent nodes continued") })
-            try StoreFile.remove(first + "/lanes/0/witness")
-            let after: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
+            #expect(before.doubts.isEmpty)
+            for directory in majority { try StoreFile.remove(directory + "/lanes/0/witness") }
+            let after: RecoveryReport = try Recovery(of: ClusterRecovery(directories: majority)).examine()
             #expect(after.partitions.values.allSatisfy { $0.condition != .complete })
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    @Test("D303: a survivor that missed writes is not complete, and a majority of the voters is")
+    func outdatedSurvivorIsNotComplete() async throws {
+        do {
+            try await populate()
+            try await deployment.awaitReplicas()
+            await deployment.crash([2])
+            let late: String = "/actors/subject/late"
+            try await wait("the others continue") { try await send(.PUT, late).status == 200 }
+            await deployment.crash(deployment.nodes)
+            let survivor: String = deployment.directories[2]
+            let report: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [survivor])).examine()
+            #expect(report.partitions.values.allSatisfy { $0.condition != .complete })
+            #expect(report.doubts.contains { $0.hasSuffix("a restored backup") })
+            await #expect(throws: ExitCode.self) {
+                try await recover([survivor, "--data", deployment.newPath()])
+            }
+            let directory = deployment.newPath()
+            try await recover([survivor, deployment.directories[0], "--data", directory])
+            try await deployment.bootstrap(from: directory)
+            try await expectActors()
+            #expect(try await send(.GET, late).status == 200)
         } catch { Issue.record(error) }
         await deployment.remove()
     }
@@ -127,7 +152,7 @@ struct RecoveryTests {
             // A copy in `replaced` would make a deleted replica stale instead of missing.
             try? FileManager.default.removeItem(atPath: first + "/replaced")
             let report: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
-            #expect(Set(report.partitions.values.map(\.condition)) == [.complete, .missing])
+            #expect(Set(report.partitions.values.map(\.condition)) == [.stale, .missing])
             await #expect(throws: ExitCode.self) {
                 try await recover([first, "--data", deployment.newPath()])
             }
@@ -161,7 +186,7 @@ struct RecoveryTests {
             #expect(try await send(.GET, "/metrics").text.contains("\napus_partitions_at_risk NaN"))
             let survivor: String = deployment.directories[2]
             let directory = deployment.newPath()
-            try await recover([survivor, "--data", directory])
+            try await recover([survivor, "--data", directory, "--accept-data-loss"])
             try await deployment.bootstrap(from: directory)
             try await expectActors()
             await deployment.crash(deployment.nodes)

@@ -9,6 +9,7 @@ package struct SurvivingMap {
     package private(set) var warnings: [String] = []
     private var newest: (map: ClusterMap, directory: String)?
     private let nodes: [RecoverySource]
+    private var nodesWithControlLog: [RecoverySource] = []
 
     private var map: ClusterMap? { newest?.map }
 
@@ -27,7 +28,9 @@ package struct SurvivingMap {
                 // Uncommitted entries are applied too. That is safe, because commits wait for a replica as
                 // soon as the owner proposes adding it to the in-sync set (R3).
                 let replica = ReplicaID(node: identity.node, store: identity.store)
-                adoptIfNewer(try files.controlLog(of: replica).latestMap(), from: node)
+                guard let logged = try files.controlLog(of: replica).latestMap() else { continue }
+                adoptIfNewer(logged, from: node)
+                nodesWithControlLog.append(node)
             } catch {
                 warnings.append("cannot read the control log in \(node.path): \(error)")
             }
@@ -82,21 +85,35 @@ package struct SurvivingMap {
     package var accessTokens: [UInt8]? { map?.access.encoded() }
     package var version: UInt64? { map?.version.rawValue }
 
-    /// Whether the map has members whose directories are absent, and which may therefore have a newer map.
-    package var lacksMembers: Bool {
-        let stores: Set<StoreID> = Set(nodes.compactMap { $0.identity?.store })
-        return map?.nodes.contains { !stores.contains($0.store) } ?? false
+    /// Whether absent members may have committed a newer map, and then continued without these nodes (D303).
+    /// Only the control logs of a majority of the voters contain every committed map.
+    package var mayBeOutdated: Bool {
+        guard let map else { return false }
+        let present: Set<ReplicaID> = Set(nodes.compactMap(currentReplica))
+        let lacksMembers: Bool = map.nodes.contains {
+            !present.contains(ReplicaID(node: $0.id, store: $0.store))
+        }
+        let logged: Set<ReplicaID> = Set(nodesWithControlLog.compactMap(currentReplica))
+        let voters: [ReplicaID] = map.voters.voters
+        let hasMajority: Bool = voters.count(where: logged.contains) > voters.count / 2
+        return lacksMembers && !hasMajority
     }
 
-    /// Returns whether the map counts a directory as in sync. A kept copy, or a copy from before the node's
-    /// last start (R15), has the member's IDs but not its later records.
+    /// Returns whether the map counts a directory as in sync.
     package func isInSync(_ source: RecoverySource, in partition: PartitionID, epoch: Epoch) -> Bool {
-        guard source.kind == .directory, source.hasWitness, let identity = source.identity,
-            identity.role == .member,
-            let disk = map?[identity.node]?.disk, identity.incarnation >= disk.persistedIncarnation,
-            let state = map?[partition], epoch <= state.epoch
+        guard source.hasWitness, let replica = currentReplica(of: source), let state = map?[partition],
+            epoch <= state.epoch
         else { return false }
-        return state.inSync.contains(ReplicaID(node: identity.node, store: identity.store))
+        return state.inSync.contains(replica)
+    }
+
+    /// Identifies a member's directory. Returns nil for a kept copy, or a copy from before the node's last
+    /// start (R15), which has the member's IDs but not its later records.
+    private func currentReplica(of source: RecoverySource) -> ReplicaID? {
+        guard source.kind == .directory, let identity = source.identity, identity.role == .member,
+            let disk = map?[identity.node]?.disk, identity.incarnation >= disk.persistedIncarnation
+        else { return nil }
+        return ReplicaID(node: identity.node, store: identity.store)
     }
 
     /// Returns warnings about data that the recovered partitions may omit.

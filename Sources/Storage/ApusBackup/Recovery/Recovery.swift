@@ -6,6 +6,8 @@ import Foundation
 /// The knowledge in which `apus salvage` and `apus cluster recover` differ.
 package protocol RecoverySubject {
     var sources: RecoverySources { get }
+    /// Whether absent nodes may have acknowledged changes of which no source has a trace.
+    var mayBeOutdated: Bool { get }
     /// Returns whether a source, whose log ends in `epoch`, had all acknowledged records before any damage.
     func isInSync(_ source: RecoverySource, in partition: PartitionID, epoch: Epoch) -> Bool
     /// Adds the subject's own findings to the report, and returns the encoded access tokens.
@@ -76,6 +78,7 @@ package struct Recovery {
             let path: String = "\(scratch)/\(partition.rawValue).db"
             var recovery = PartitionRecovery(of: partition, into: path)
             recovery.keepsDoubtful = keepsDoubtful
+            recovery.mayBeOutdated = subject.mayBeOutdated
             let result = try recovery.run(from: sources.all) {
                 subject.isInSync($0, in: partition, epoch: $1)
             }

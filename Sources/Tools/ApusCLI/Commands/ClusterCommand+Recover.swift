@@ -11,7 +11,7 @@ extension ClusterCommand {
                 Stop all surviving nodes, and pass their data directories, which can be read-only. To fill \
                 gaps, also pass a directory from `apus backup restore`. The command combines all copies, \
                 reports what may be lost and since when, and lists each partition as:
-                  complete  in sync when the surviving nodes last reached the cluster
+                  complete  in sync, according to a majority of the voters
                   unproven  in sync, but a source has changes that the result may omit
                   stale     may lack acknowledged changes
                   missing   no intact copy survives; a damaged one is salvaged, if there is one
@@ -78,8 +78,8 @@ extension ClusterCommand {
             guard isAccepted else {
                 throw OperatorFailure.ended(
                     """
-                    \(data) was not completed, because partitions are stale or missing; add directories, or \
-                    pass --accept-data-loss
+                    \(data) was not completed, because partitions are stale or missing; add all surviving \
+                    directories and a directory from `apus backup restore`, then pass --accept-data-loss
                     """)
             }
             if json.isSet { return }

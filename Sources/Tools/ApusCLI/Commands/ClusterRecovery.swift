@@ -24,6 +24,8 @@ package struct ClusterRecovery: RecoverySubject {
         if let settings = map.settings { sources.origin.settings = settings }
     }
 
+    package var mayBeOutdated: Bool { map.mayBeOutdated }
+
     package func isInSync(_ source: RecoverySource, in partition: PartitionID, epoch: Epoch) -> Bool {
         map.isInSync(source, in: partition, epoch: epoch)
     }
@@ -31,11 +33,13 @@ package struct ClusterRecovery: RecoverySubject {
     package func review(_ report: inout RecoveryReport) throws -> [UInt8]? {
         report.warnings += map.warnings + map.doubts(about: report.partitions)
         let partitions = report.partitions.values
-        if map.lacksMembers, partitions.contains(where: { $0.condition == .complete }) {
+        if mayBeOutdated {
+            let hasBackup: Bool = sources.all.contains { $0.kind == .backup }
+            let remedy: String = hasBackup ? "" : "; add their directories, or a restored backup"
             report.doubts.append(
                 """
-                if the absent nodes continued without these nodes, later changes are lost even in complete \
-                partitions; compare the time of the newest record with that of the outage
+                no partition is complete, because these directories are not an intact majority of the \
+                voters, and the absent nodes may have continued without them\(remedy)
                 """)
         }
         func newestTime(in source: RecoverySource) -> UInt64 {

@@ -35,9 +35,9 @@ struct Recoveries: Feature {
         await deployment.crash([survivor] + deployment.nodes)
         if survivor > 0 { try moveStateStoresAside(in: deployment.directories[survivor]) }
         let directory = deployment.newPath()
-        try await world.runCLI(
-            ["cluster", "recover", deployment.directories[survivor], "--data", directory, "--resume"],
-            port: nil)
+        // One member cannot prove that it is current, although it is.
+        let options: [String] = ["--data", directory, "--resume", "--accept-data-loss"]
+        try await world.runCLI(["cluster", "recover", deployment.directories[survivor]] + options, port: nil)
         try await deployment.bootstrap(from: directory)
     }
 

@@ -11,6 +11,8 @@ package struct PartitionRecovery {
 
     /// Whether to keep what is readable of damaged actors, even on pages that fail their checksum.
     package var keepsDoubtful: Bool = false
+    /// Whether absent nodes may have continued without all sources, so that no log's end is proven (D303).
+    package var mayBeOutdated: Bool = false
     private let partition: PartitionID
     private let target: String
     private var version: FormatVersion = .v1
@@ -98,7 +100,7 @@ package struct PartitionRecovery {
             recordUse(of: candidate)
             result.end = plan.head
             result.intactUntil = plan.head
-            guard !plan.isHeadProven else { return }
+            if isCurrent(plan) { return }
             result.losses.mayLackUnnamedActors = true
             for address in try RawStateStore(path: target).addresses().values {
                 result.losses.actors[address] = .stale
@@ -107,6 +109,8 @@ package struct PartitionRecovery {
         }
         try rebuild(plan)
     }
+
+    private func isCurrent(_ plan: RecoveryPlan) -> Bool { plan.isHeadProven && !mayBeOutdated }
 
     private mutating func recordUse(of candidate: RecoveryPlan.Candidate) {
         guard let copy = candidate.copy, let store = copy.store else { return }
@@ -168,7 +172,7 @@ package struct PartitionRecovery {
             result.intactUntil = candidate.reach
         }
         result.end = plan.log.end > best.reach.position ? plan.log.lastRecord ?? best.reach : best.reach
-        result.losses = salvage.losses(isCurrent: plan.isHeadProven && best.reach.link == plan.head.link)
+        result.losses = salvage.losses(isCurrent: isCurrent(plan) && best.reach.link == plan.head.link)
         try salvage.wakeAffectedRuns()
         try salvage.finish(at: newEnd(plan, lastID: salvage.lastID))
     }
