@@ -175,11 +175,16 @@ package struct Firing: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// Derives `keySeed` from the schedule with its input, and the due time. A restore changes neither.
+    /// Derives `keySeed` from the schedule's name and the due time, which a restore does not change.
+    ///
+    /// Only a one-time schedule adds its input. A time of a repeating schedule is the same work with any
+    /// input, and can fire with another one after a deploy and a restore.
     /// - Parameter earlier: The recent firings. While a test freezes the clock, some can have the same time.
-    mutating func seedKey(after earlier: [Firing]) {
+    mutating func seedKey(after earlier: [Firing], isOneTime: Bool) {
         var writer = ByteWriter(capacity: 48)
-        writer.raw(workID ?? [])
+        writer.string(schedule)
+        writer.varint(dueTime.rawValue)
+        if isOneTime { writer.fixed(XXH64.hash(input)) }
         writer.varint(earlier.count { $0.dueTime == dueTime && $0.schedule == schedule })
         keySeed = writer.bytes
     }

@@ -52,6 +52,9 @@ extension ScheduleTable {
     ///
     /// A schedule with an unchanged rule keeps its next due time. A replaced schedule that was due still
     /// fires. During a pause, only a schedule with `missed: .all` does so, after the pause has ended.
+    ///
+    /// A declaration's new input applies only to later times, except for those that exceed the queue's limit.
+    /// The input from `onWake` applies at once, because that hook usually runs when a time is already due.
     /// - Parameter earlier: the schedules before the replacement.
     package mutating func preserveDueTimes(of earlier: [[UInt8]: Schedule], at now: Timestamp) -> [Change] {
         var changes: [Change] = []
@@ -60,12 +63,20 @@ extension ScheduleTable {
             let keepsBacklog: Bool = old.missedPolicy == .all && declared.missedPolicy == .all
             // A one-time schedule that replaces waiting work must not be skipped.
             var replacesWaitingWork: Bool = old.isOneTime && old.overlap == .queue && declared.isOneTime
+            let mustFire: Bool = old.nextDueTime <= now && (keepsBacklog || !statuses.isPaused(old.name))
             if declared.action == old.action, declared.hasSameRule(as: old) {
+                store(old)
+                if mustFire, declared.isDeclared, declared.input != old.input {
+                    changes += queueDueFirings(of: old.name, at: now)
+                }
                 declared.rule = old.rule
-                declared.nextDueTime = old.nextDueTime
-            } else if old.nextDueTime <= now, keepsBacklog || !statuses.isPaused(old.name) {
+                if let advanced = self[old.name] { declared.nextDueTime = advanced.nextDueTime }
+            } else if mustFire {
                 store(old)
                 changes += queueDueFirings(of: old.name, at: now)
+                if let dropped = self[old.name]?.nextDueTime, dropped <= now {
+                    warnings.append(.droppedTimes(schedule: old.name, from: dropped))
+                }
                 replacesWaitingWork = false
             }
             if replacesWaitingWork { declared.overlap = .queue }
@@ -76,17 +87,13 @@ extension ScheduleTable {
     }
 
     /// Converts a schedule's overdue occurrences to stored firings that `processNextDue` runs later, so that
-    /// they survive the schedule's replacement.
+    /// they survive the schedule's replacement. The times beyond `firingsMax` remain due.
     private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
         // `ScheduleStatuses.holds` needs a start after the pause and the due time, which can equal `now`.
         let start: Timestamp = statuses.isPaused(name) ? now + .microseconds(1) : now
         var changes: [Change] = []
         var room: Int = Self.firingsMax - heldFirings(of: name).count
-        while let schedule = self[name], schedule.nextDueTime <= now {
-            guard room > 0 else {
-                warnings.append(.droppedTimes(schedule: name, from: schedule.nextDueTime))
-                break
-            }
+        while let schedule = self[name], schedule.nextDueTime <= now, room > 0 {
             room -= 1
             switch takeDueTime(of: schedule, at: now) {
             case .pass(let passed): changes += passed

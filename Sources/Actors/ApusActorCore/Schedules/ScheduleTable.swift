@@ -251,7 +251,7 @@ package struct ScheduleTable: Sendable {
         var firing = Firing(
             number: firingList.nextNumber, schedule: schedule.name, action: schedule.action,
             input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: true)
-        if storesKeySeeds { firing.seedKey(after: firings) }
+        if storesKeySeeds { firing.seedKey(after: firings, isOneTime: schedule.isOneTime) }
         return firing
     }
 
@@ -392,7 +392,7 @@ package struct ScheduleTable: Sendable {
             return []
         }
         var firing: Firing = makeFiring(of: schedule, dueAt: time, at: now)
-        firing.seedKey(after: [])
+        firing.seedKey(after: [], isOneTime: schedule.isOneTime)
         firingList.append(firing)
         return markStarted(firing)
     }

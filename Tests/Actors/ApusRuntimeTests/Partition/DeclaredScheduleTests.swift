@@ -14,6 +14,7 @@ private struct Books<Schedules: Declarations>: DurableActor {
         /// The due time of each firing, in hours since 1970.
         var hours: [Int] = []
         var keys: [String] = []
+        var prices: [Int] = []
         var wakeCount: Int = 0
     }
     struct Queues: Declarations { let mail = Queue<Int>() }
@@ -24,6 +25,14 @@ private struct Books<Schedules: Declarations>: DurableActor {
         let bill = AsyncAction<NoInput, NoOutput>(idempotent: true) { context, _ in
             let key: String = context.idempotencyKey
             try await context.turn { if !$0.state.keys.contains(key) { $0.state.keys.append(key) } }
+            return NoOutput()
+        }
+        let charge = AsyncAction<Int, NoOutput> { context, price in
+            let key: String = context.idempotencyKey
+            try await context.turn { turn in
+                turn.state.keys.append(key)
+                turn.state.prices.append(price)
+            }
             return NoOutput()
         }
         let stop = Action<NoInput, NoOutput> { $0.cancelSchedule("close") }
@@ -47,6 +56,12 @@ private struct Hourly: Declarations { let close = Books<Self>.Cron("0 * * * *", 
 private struct Latest: Declarations { let close = Books<Self>.Cron("0 * * * *") { $0.close() } }
 private struct Slower: Declarations { let close = Books<Self>.Cron("0 */2 * * *") { $0.close() } }
 private struct Billing: Declarations { let close = Books<Self>.Cron("0 * * * *") { $0.bill() } }
+private struct Cheap: Declarations {
+    let close = Books<Self>.Cron("0 * * * *", missed: .all) { $0.charge(100) }
+}
+private struct Costly: Declarations {
+    let close = Books<Self>.Cron("0 * * * *", missed: .all) { $0.charge(150) }
+}
 private struct Frequent: Declarations { let close = Books<Self>.Every(.seconds(10)) { $0.close() } }
 private struct Invalid: Declarations { let close = Books<Self>.Cron("0 0 31 2 *") { $0.close() } }
 
@@ -200,6 +215,21 @@ struct DeclaredScheduleTests {
         #expect(try run(node, for: Self.time(hour + 1)))
         #expect(try node.describe("books/ended")["state"]?["keys"]?.elements == keys.reversed())
         #expect(keys.count == 2)
+    }
+
+    @Test("Due times keep their input after a deploy, and all times keep their keys after a restore")
+    func changedInputChargesOnce() throws {
+        let (node, _) = try node(Release<Cheap>())
+        let restore: () -> Void = node.snapshot()
+        node.store.crash()
+        node.clock.advance(by: .hours(2))
+        try node.deploy(Release<Costly>())
+        try node.run(for: .hours(1))
+        #expect(try node.json("state", "prices", of: "books/ended") == "[100,100,150]")
+        let keys: String? = try node.json("state", "keys", of: "books/ended")
+        restore()
+        try restart(node, after: .hours(3))
+        #expect(try node.json("state", "keys", of: "books/ended") == keys)
     }
 
     @Test("A declaration starts when the format version rises")
