@@ -73,7 +73,8 @@ package struct ScheduleStatuses: Sendable {
     func isPaused(_ name: String) -> Bool { !statuses.isEmpty && self[name].pause != nil }
 
     /// Returns whether an unfinished firing was queued during its schedule's pause, and waits for the end of
-    /// that pause. A pause admits no other firing except an operator's, which starts at its due time.
+    /// that pause. A pause admits no other firing except an operator's, for which `addFiring` sets an
+    /// earlier start.
     func holds(_ firing: Firing) -> Bool {
         guard !statuses.isEmpty, let pause = self[firing.schedule].pause else { return false }
         return firing.startedAt > max(pause.time, firing.dueTime)

@@ -364,21 +364,22 @@ package struct ScheduleTable: Sendable {
         self[name]?.isOneTime == false ? nil : statuses[name].failedFiring
     }
 
-    /// Returns the failed firing whose action and input `addFiring` would repeat.
-    package func repeatedFailure(of name: String) -> Firing? {
-        guard let failed = statuses[name].failedFiring else { return nil }
-        return repeatableFailure(of: name) != nil || failed.invocation == self[name]?.invocation
-            ? failed : nil
-    }
-
-    /// Stores a firing that is due now, with the action and input of `repeatableFailure` or of the schedule.
+    /// Stores a firing with the action and input of `repeatableFailure` or of the schedule. It has the due
+    /// time of the last firing if that one failed, and is otherwise due now.
     /// - Returns: No changes if there is neither, or if an unfinished firing prevents another.
     package mutating func addFiring(of name: String, at now: Timestamp, keySeed: [UInt8]? = nil) -> [Change] {
         guard let call = repeatableFailure(of: name)?.invocation ?? self[name]?.invocation else { return [] }
         guard admitsFiring(of: name) else { return [] }
+        let failedTime: Timestamp? = statuses[name].failedFiring?.dueTime
+        guard !firingList.unfinished(of: name).contains(where: { $0.dueTime == failedTime }) else {
+            return []
+        }
+        let time: Timestamp = failedTime ?? now
+        // `ScheduleStatuses.holds` would make a firing with a later start wait for the end of the pause.
+        let start: Timestamp = statuses[name].pause.map { min(now, max($0.time, time)) } ?? now
         let firing = Firing(
             number: firingList.nextNumber, schedule: name, action: call.action, input: call.input,
-            dueTime: now, startedAt: now, keyIncludesWorkID: true, keySeed: keySeed)
+            dueTime: time, startedAt: start, keyIncludesWorkID: true, keySeed: keySeed)
         firingList.append(firing)
         return markStarted(firing)
     }

@@ -98,17 +98,26 @@ struct ScheduleCommands {
         return record(operations, detail, otherwise: "\(subject) is not paused")
     }
 
+    /// Whether a command with a filter is a repair, which must not add a firing to a healthy schedule.
+    private var selectsOnlyFailures: Bool {
+        guard let filter = steering.condition.filter else { return false }
+        return filter.attention == AttentionReason.failedSchedule.rawValue
+            || steering.options.contains(.repeatChanges)
+    }
+
     func run() throws -> RunCommandResult {
         guard part.table[name] != nil || hasEndedWithFailure else { return try reportAbsence() }
         let now: Timestamp = actor.now
         var seed: [UInt8]?
-        if let failed = part.table.repeatedFailure(of: name) {
+        if let failed = part.table.statuses[name].failedFiring {
             let isAsynchronous: Bool = actor.kind.asyncActions.contains(failed.action)
             if failed.hasChanged ?? isAsynchronous, !steering.options.contains(.repeatChanges) {
                 throw ActorError.repeatRequired(
                     "the last firing of \(subject)", isCertain: failed.hasChanged != nil)
             }
             if isAsynchronous { seed = part.keySeed(repeating: failed, actor) }
+        } else if selectsOnlyFailures {
+            return .unchanged(detail: "\(subject) has not failed")
         }
         let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now, keySeed: seed) }
         return record(operations, runDetail, otherwise: "a firing of \(subject) has not finished yet")
@@ -157,9 +166,9 @@ struct ScheduleCommands {
         {
             throw ActorError.repeatRequired(subject, isCertain: failed.hasChanged != nil)
         }
-        // A deleted firing began before the oldest ended one that remains.
+        // A deleted firing began before the end of the oldest ended one that remains.
         guard recent.count >= ScheduleTable.firingsMax,
-            let oldest = recent.first(where: { $0.outcome != .running }), time <= oldest.startedAt
+            let oldestEnd = recent.lazy.compactMap(\.endedAt).first, time <= oldestEnd
         else { return nil }
         throw ActorError(
             .notRecoverable,

@@ -101,7 +101,7 @@ struct SchedulesCommand: AsyncParsableCommand {
             abstract: "Fire a schedule now or for a missed time, or repeat one that failed.",
             discussion: """
                 The schedule keeps its due time, and a paused schedule stays paused. After a failed \
-                firing, an asynchronous action gets that firing's idempotency key.
+                firing, the action gets that firing's date and idempotency key.
                 """)
 
         @OptionGroup var target: ManagementArguments

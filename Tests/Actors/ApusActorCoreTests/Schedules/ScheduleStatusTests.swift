@@ -176,6 +176,19 @@ struct ScheduleStatusTests {
         #expect(fixture.table.statuses.hasFailure)
     }
 
+    @Test("A repeated failure keeps its due time, also during a pause", arguments: [false, true])
+    func repeatKeepsDueTime(isPaused: Bool) {
+        var fixture = Fixture()
+        fixture.declare("a")
+        fixture.now = fixture.now + .seconds(12)
+        let failed: [Firing] = fixture.fire(.failed("no"))
+        if isPaused { fixture.apply { $0.pause("a", .init(at: $1, by: "", reason: "")) } }
+        fixture.now = fixture.now + .seconds(1)
+        fixture.apply { $0.addFiring(of: "a", at: $1) }
+        #expect(fixture.fire().map(\.dueTime) == failed.map(\.dueTime))
+        #expect(!fixture.table.statuses.hasFailure)
+    }
+
     @Test("Only the policy `all` fires the times of a pause", arguments: MissedTimes.allCases)
     func resumeSkipsTheTimesOfThePause(missed: MissedTimes) {
         var fixture = Fixture()

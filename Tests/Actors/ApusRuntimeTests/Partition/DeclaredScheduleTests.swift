@@ -15,6 +15,7 @@ private struct Books<Schedules: Declarations>: DurableActor {
         var hours: [Int] = []
         var keys: [String] = []
         var prices: [Int] = []
+        var isBankDown: Bool = false
         var wakeCount: Int = 0
     }
     struct Queues: Declarations { let mail = Queue<Int>() }
@@ -35,6 +36,14 @@ private struct Books<Schedules: Declarations>: DurableActor {
             }
             return NoOutput()
         }
+        let collect = AsyncAction<NoInput, NoOutput> { context, _ in
+            try await context.turn { turn in
+                if turn.state.isBankDown { throw Oops("the bank is down") }
+                turn.state.hours.append(Int((turn.scheduledAt?.rawValue ?? 0) / 3_600_000_000))
+            }
+            return NoOutput()
+        }
+        let toggleBank = Action<NoInput, NoOutput> { $0.state.isBankDown.toggle() }
         let stop = Action<NoInput, NoOutput> { $0.cancelSchedule("close") }
     }
 
@@ -61,6 +70,10 @@ private struct Cheap: Declarations {
 }
 private struct Costly: Declarations {
     let close = Books<Self>.Cron("0 * * * *", missed: .all) { $0.charge(150) }
+}
+private struct Collecting: Declarations {
+    let close = Books<Self>.Cron("0 * * * *") { $0.collect() }
+    let yearly = Books<Self>.Every(.days(365)) { $0.close() }
 }
 private struct Frequent: Declarations { let close = Books<Self>.Every(.seconds(10)) { $0.close() } }
 private struct Invalid: Declarations { let close = Books<Self>.Cron("0 0 31 2 *") { $0.close() } }
@@ -104,6 +117,22 @@ struct DeclaredScheduleTests {
             return false
         }
         return SteeringOutcome(json)?.changed == true
+    }
+
+    /// Returns a node on which the first firing of `books/ended` has failed, and the cause is fixed.
+    private func nodeWithFailure() throws -> (node: SteppedNode, hour: Int) {
+        let (node, hour) = try node(Release<Collecting>())
+        try node.perform(.action("toggleBank", input: .null), on: "books/ended")
+        try node.run(for: .hours(1))
+        try node.perform(.action("toggleBank", input: .null), on: "books/ended")
+        return (node, hour)
+    }
+
+    private func sendToAll(_ command: Steering, _ filter: ActorFilter, on node: SteppedNode) throws {
+        var filtered: Steering = command
+        filtered.condition.filter = filter
+        for path in Self.paths { try node.perform(.steer(filtered), on: path) }
+        try node.run(for: .minutes(1))
     }
 
     @Test(
@@ -230,6 +259,17 @@ struct DeclaredScheduleTests {
         restore()
         try restart(node, after: .hours(3))
         #expect(try node.json("state", "keys", of: "books/ended") == keys)
+    }
+
+    @Test("Running the failed schedules books only the failed time, and a catch-up then adds nothing")
+    func runBooksFailedTime() throws {
+        let (node, hour) = try nodeWithFailure()
+        try node.run(for: .minutes(1))
+        var failing = ActorFilter()
+        failing.attention = "failedSchedule"
+        for name in ["yearly", "close"] { try sendToAll(.runSchedule(name: name), failing, on: node) }
+        #expect(try !run(node, for: Self.time(hour + 1)))
+        #expect(try hours(node, since: hour) == [[1], [1]])
     }
 
     @Test("A declaration starts when the format version rises")
