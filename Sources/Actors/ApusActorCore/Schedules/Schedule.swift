@@ -158,8 +158,8 @@ package struct Firing: Hashable, Sendable {
     /// The only bytes from which the idempotency key is derived, besides the actor's address and the action.
     /// Nil for a firing that started before format version 11, whose key also depends on its number.
     package var keySeed: [UInt8]?
-    /// Whether the asynchronous action of a schedule's failed last firing had made a change. Nil if that is
-    /// unknown. It is stored only together with `keySeed`.
+    /// Whether the asynchronous action of a failed firing had made a change. Nil for other outcomes, or if
+    /// that is unknown. It is stored only together with `keySeed`.
     package var hasChanged: Bool?
 
     var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
@@ -194,8 +194,7 @@ package struct Firing: Hashable, Sendable {
         endedAt = time
         input = []
         keyIncludesWorkID = false
-        keySeed = nil
-        hasChanged = nil
+        if hasChanged == nil { keySeed = nil }
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)

@@ -312,10 +312,6 @@ package struct ScheduleTable: Sendable {
         }
         last.end(outcome, at: now)
         last.input = firing.input
-        if let hasChanged = firing.hasChanged {
-            last.keySeed = firing.keySeed
-            last.hasChanged = hasChanged
-        }
         var changes: [Change] = statuses.update(name) { $0.lastFiring = last }
         for old in endedFailures.dropLast(Self.endedFailuresMax) { changes += statuses.remove(old.schedule) }
         return changes

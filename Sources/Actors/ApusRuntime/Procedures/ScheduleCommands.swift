@@ -138,9 +138,7 @@ struct ScheduleCommands {
         if steering.condition.filter != nil, time.rawValue < actor.createdAt {
             return .unchanged(detail: "the actor was created after \(Self.text(time))")
         }
-        if !steering.options.contains(.repeatChanges), let result = try checkEarlierFiring(at: time, firing) {
-            return result
-        }
+        if let result = try checkEarlierFiring(at: time, firing) { return result }
         let now: Timestamp = actor.now
         let operations: [TurnOperation] = part.update { $0.addFiring(of: name, for: time, at: now) }
         let isPaused: Bool = part.table.statuses[name].pause != nil
@@ -152,19 +150,26 @@ struct ScheduleCommands {
     }
 
     /// Returns nil if no firing for a time has had an effect, and throws if one may have had some.
+    ///
+    /// `--repeat` accepts any effect for a named actor. With a filter, it accepts only those of a failure,
+    /// because the filter also selects the actors that have succeeded.
     private func checkEarlierFiring(at time: Timestamp, _ subject: String) throws -> RunCommandResult? {
+        let repeats: Bool = steering.options.contains(.repeatChanges)
+        let hasFilter: Bool = steering.condition.filter != nil
+        if repeats, !hasFilter { return nil }
+        let remedy: String = hasFilter ? "name the actor and pass --repeat" : "pass --repeat"
         let recent: [Firing] = part.table.firings
         var earlier: [Firing] = recent + [part.table.lastFiring(of: name)].compactMap { $0 }
         earlier.removeAll { $0.schedule != name || $0.dueTime != time }
         for firing in earlier {
             guard case .completed = firing.outcome else { continue }
-            return .unchanged(detail: "\(subject) has already completed; pass --repeat to execute it again")
+            return .unchanged(detail: "\(subject) has already completed; \(remedy) to execute it again")
         }
-        // Only the schedule's last firing, which is the last element, records whether it made a change.
-        if let failed = earlier.last(where: { $0.outcome != .skipped && $0.outcome != .running }),
-            failed.hasChanged ?? actor.kind.asyncActions.contains(failed.action)
-        {
-            throw ActorError.repeatRequired(subject, isCertain: failed.hasChanged != nil)
+        if let failed = earlier.last(where: { $0.outcome != .skipped && $0.outcome != .running }) {
+            if repeats { return nil }
+            if failed.hasChanged ?? actor.kind.asyncActions.contains(failed.action) {
+                throw ActorError.repeatRequired(subject, isCertain: failed.hasChanged != nil)
+            }
         }
         // A deleted firing began before the end of the oldest ended one that remains.
         guard recent.count >= ScheduleTable.firingsMax,
@@ -174,7 +179,7 @@ struct ScheduleCommands {
             .notRecoverable,
             """
             the actor's last \(ScheduleTable.firingsMax) firings do not show whether \(subject) has \
-            happened; check the action's effects, and pass --repeat to execute it
+            happened; check the action's effects, and \(remedy) to execute it
             """)
     }
 

@@ -272,6 +272,15 @@ struct DeclaredScheduleTests {
         #expect(try hours(node, since: hour) == [[1], [1]])
     }
 
+    @Test("A catch-up with a filter books a time only where it has failed", arguments: [false, true])
+    func bulkCatchUpBooksOnce(repeats: Bool) throws {
+        let (node, hour) = try nodeWithFailure()
+        try restart(node, after: .hours(1))
+        let command = Steering(.init(.runMissedTime("close", Self.time(hour + 1))))
+        try sendToAll(command.with(options: repeats ? .repeatChanges : []), ActorFilter(), on: node)
+        #expect(try hours(node, since: hour) == [[2, 1], [1, 2]])
+    }
+
     @Test("A declaration starts when the format version rises")
     func declarationsAwaitTheUpgrade() throws {
         let node = try SteppedNode(Release<Hourly>())
