@@ -296,11 +296,7 @@ package struct ScheduleTable: Sendable {
         of firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp
     ) -> [Change] {
         let name: String = firing.schedule
-        // A held firing runs after an operator's firing, although its number is lower.
-        let runsInSequence: Bool = self[name].map { $0.overlap != .allow } ?? false
-        if !runsInSequence, let known = statuses[name].lastFiring, known.number > firing.number {
-            return removeStatusIfEnded(name)
-        }
+        if isOvertaken(firing) { return removeStatusIfEnded(name) }
         if let failed = repeatableFailure(of: name), failed.invocation != firing.invocation {
             warnings.append(.replacedFailure(schedule: name, dueTime: failed.dueTime))
         }
@@ -315,6 +311,20 @@ package struct ScheduleTable: Sendable {
         var changes: [Change] = statuses.update(name) { $0.lastFiring = last }
         for old in endedFailures.dropLast(Self.endedFailuresMax) { changes += statuses.remove(old.schedule) }
         return changes
+    }
+
+    private func isOvertaken(_ firing: Firing) -> Bool {
+        let status: ScheduleStatus = statuses[firing.schedule]
+        guard let known = status.lastFiring else { return false }
+        let schedule: Schedule? = self[firing.schedule]
+        if schedule?.isOneTime == false {
+            // An operator can fire an earlier time, whose outcome must not hide the failure of a later one.
+            if known.dueTime < firing.dueTime { return false }
+            if known.dueTime > firing.dueTime, status.failedFiring != nil { return true }
+        }
+        // A held firing runs after an operator's firing, although its number is lower.
+        let runsInSequence: Bool = schedule.map { $0.overlap != .allow } ?? false
+        return !runsInSequence && known.number > firing.number
     }
 
     /// Removes a cancelled schedule's status and skips its held firings, unless it has been declared again.

@@ -189,6 +189,17 @@ struct ScheduleStatusTests {
         #expect(!fixture.table.statuses.hasFailure)
     }
 
+    @Test("The outcome of an earlier time does not replace a later failure", arguments: [false, true])
+    func laterFailureRemains(failsAgain: Bool) {
+        var fixture = Fixture()
+        fixture.declare("a", missed: .all)
+        fixture.now = fixture.now + .seconds(25)
+        let times: [Timestamp] = fixture.fire(.failed("no")).map(\.dueTime)
+        fixture.apply { $0.addFiring(of: "a", for: times[0], at: $1) }
+        #expect(fixture.fire(failsAgain ? .failed("no") : .completed(output: nil)).count == 1)
+        #expect(fixture.table.statuses["a"].failedFiring?.dueTime == times[1])
+    }
+
     @Test("Only the policy `all` fires the times of a pause", arguments: MissedTimes.allCases)
     func resumeSkipsTheTimesOfThePause(missed: MissedTimes) {
         var fixture = Fixture()
