@@ -11,7 +11,11 @@ import Testing
 @testable import WorkflowTrials
 
 private struct Logbook: DurableActor {
-    struct State: DurableState { var wakeCount = 0 }
+    struct State: DurableState {
+        var wakeCount = 0
+        var due = Date(timeIntervalSinceReferenceDate: 804_589_200.25)
+        var note = #""1E+000\"#
+    }
     struct Queues: Declarations { let inbox = Queue<String>() }
     struct Actions: Declarations {
         let execute = Action<String, NoOutput> { turn, sql in try turn.db.execute(SQL(text: sql)) }
@@ -95,6 +99,10 @@ struct ExportReadTests {
             let state = ExportRows(
                 sql: "SELECT json_extract(state, '$.wakeCount') > 0, text FROM Apus_Actor, entry")
             for _ in 0..<2 { #expect(try await node.read(state)["rows"]?.text == #"[[1,"one"]]"#) }
+            let due = ExportRows(sql: "SELECT json_extract(state, '$.due', '$.note') FROM apus_actor")
+            let texts = try JSONDecoder().decode(
+                DatabaseDocuments.Result.self, from: Data(try await node.read(due).bytes))
+            #expect(texts.rows == [[.text(#"["2026-07-01 09:00:00.250","\"1E+000\\"]"#)]])
             let run = ExportRows(sql: #"SELECT json_extract(key, '$[0]'), status FROM "apus_actor""#)
             #expect(try await node.read(run, "plain")["rows"]?.text == #"[["a","sleeping"]]"#)
             let write = ExportRows(sql: "UPDATE apus_actor SET state = '{}'")
