@@ -61,6 +61,16 @@ struct ReportTests {
         #expect(batches.last?.last == [.integer(1_249), .integer(1 << 61), .real(2)])
     }
 
+    @Test("A merge rejects an actor whose column has another type")
+    func differentTypesAreRejected() throws {
+        var columns = ReportColumns()
+        let result = Self.result(["a"], [.text("007")])
+        let text = [ColumnType(affinity: .text)]
+        _ = columns.add(result, of: try #require(ActorAddress(path: "k/1")), types: text)
+        #expect(columns.mismatch(of: result, types: text) == nil)
+        #expect(columns.mismatch(of: result, types: [ColumnType(affinity: .numeric)]) != nil)
+    }
+
     @Test(
         "A wrong merge fails at the first actor",
         arguments: [

@@ -14,13 +14,15 @@ package final class CollectedRows {
     private let insertion: PreparedStatement
 
     /// Creates an empty table. The names of the columns must differ in more than their case.
-    package init(columns: [String]) throws(SQLiteError) {
+    /// - Parameter types: Trusted SQL that follows each name, such as `TEXT COLLATE NOCASE`.
+    package init(columns: [String], types: [String]) throws(SQLiteError) {
         let connection = try Connection(path: "", create: true)
         let names: [String] = columns.map { "\"" + $0.replacing("\"", with: "\"\"") + "\"" }
+        let definitions: [String] = zip(names, types).map { "\($0) \($1)" }
         try connection.execute(
             """
             PRAGMA temp_store = FILE; PRAGMA journal_mode = OFF; PRAGMA cache_size = -16384;
-            CREATE TABLE rows (\(names.joined(separator: ", "))); BEGIN
+            CREATE TABLE rows (\(definitions.joined(separator: ", "))); BEGIN
             """)
         let placeholders: String = columns.map { _ in "?" }.joined(separator: ", ")
         insertion = try Self.compile("INSERT INTO rows VALUES (\(placeholders))", on: connection)

@@ -7,14 +7,19 @@ final class RowMerge {
     private let statement: String
     /// Nil until the first actor's result has provided the columns.
     private var table: CollectedRows?
+    private var hasTypes: Bool = false
 
     init(statement: String) { self.statement = statement }
 
     /// Stores the rows of one actor. The first call also compiles the statement, so that a mistake ends the
     /// report before it reads all actors.
-    func add(_ result: DatabaseDocuments.Result) throws(OperatorFailure) {
+    /// - Parameter types: The types of the columns. Nil while no actor has had rows.
+    func add(_ result: DatabaseDocuments.Result, types: [ColumnType]? = nil) throws(OperatorFailure) {
         do throws(SQLiteError) {
-            if table == nil { table = try createTable(columns: result.columns ?? []) }
+            if table == nil || (types != nil && !hasTypes) {
+                table = try createTable(columns: result.columns ?? [], types: types)
+                hasTypes = types != nil
+            }
             for row in result.rows ?? [] { try table?.insert(row) }
         } catch {
             throw Self.failure(error)
@@ -30,9 +35,11 @@ final class RowMerge {
         }
     }
 
-    private func createTable(columns: [String]) throws(SQLiteError) -> CollectedRows {
+    private func createTable(columns: [String], types: [ColumnType]?) throws(SQLiteError) -> CollectedRows {
         // SQLite ignores the case of column names.
-        let table = try CollectedRows(columns: RowFormatter.distinct(columns) { $0.lowercased() })
+        let names: [String] = RowFormatter.distinct(columns) { $0.lowercased() }
+        let declarations: [String] = types?.map(\.declaration) ?? names.map { _ in "" }
+        let table = try CollectedRows(columns: names, types: declarations)
         try table.check(statement)
         // SQLite would read a misspelled name in double quotes as text, whose sum is zero.
         if let probe = QuotedNames(in: statement).probeOfAllWords { try table.check(probe) }

@@ -35,14 +35,16 @@ struct SQLReport {
         // Print the rows that were read even if the scan ends early.
         defer { Console.write(formatter.finish()) }
         guard let mergeStatement else {
-            let summary: Summary = try await read(from: scan) { Console.write(formatter.add($0)) }
+            let summary: Summary = try await read(from: scan) { result, _ in
+                Console.write(formatter.add(result))
+            }
             Console.write(formatter.finish())
             summary.print()
             try scan.requireComplete()
             return
         }
         let merge = RowMerge(statement: mergeStatement)
-        try await read(from: scan) { try merge.add($0) }.print()
+        try await read(from: scan) { try merge.add($0, types: $1) }.print()
         // A total of only some actors would look like the right one.
         try scan.requireComplete()
         try merge.finish { Console.write(formatter.add($0)) }
@@ -55,26 +57,27 @@ struct SQLReport {
         func print() { for line in lines { Console.printError(line) } }
     }
 
-    /// Passes each actor's rows to `accept`.
+    /// Passes each actor's rows to `accept`, for a merge with the types of their columns.
     private func read(
-        from scan: ActorScan, accept: (DatabaseDocuments.Result) throws -> Void
+        from scan: ActorScan, accept: (DatabaseDocuments.Result, [ColumnType]?) throws -> Void
     ) async throws -> Summary {
         let (quoted, unexamined) = try await examineQuotedNames(with: scan)
         let readsState: Bool = ActorRow.isNamed(in: statement)
         var columns = ReportColumns()
         var skippedCount: Int = 0
-        try await scan.run(fields: ["key"]) { [statement] actor in
+        try await scan.run(fields: ["key"]) { actor in
             if let error = unexamined[actor.address] { throw error }
             try await quoted.requireNames(in: actor)
-            return try await actor.query(statement)
-        } accept: { address, result in
-            guard let result else {
+            return try await query(actor)
+        } accept: { address, output in
+            guard let (result, types) = output else {
                 if readsState { return "its node has no table \(ActorRow.tableName); upgrade the node" }
                 skippedCount += 1
                 return nil
             }
-            if let mismatch = columns.mismatch(of: result) { return mismatch }
-            try accept(columns.add(result, of: address))
+            if let mismatch = columns.mismatch(of: result, types: types) { return mismatch }
+            let labelled: DatabaseDocuments.Result = columns.add(result, of: address, types: types)
+            try accept(labelled, columns.types)
             return nil
         }
         var summary = Summary()
@@ -89,6 +92,18 @@ struct SQLReport {
         let noun: String = readsState ? "actors" : "databases"
         summary.lines.append("rows: \(columns.rowCount), \(noun): \(scan.readCount - skippedCount)\(skipped)")
         return summary
+    }
+
+    /// Runs the statement. If a merge will compare its rows, also finds the types of their columns.
+    private func query(
+        _ actor: any SelectedActor
+    ) async throws -> (result: DatabaseDocuments.Result, types: [ColumnType]?)? {
+        guard let result = try await actor.query(statement) else { return nil }
+        guard mergeStatement != nil, let row = result.rows?.first else { return (result, nil) }
+        let types: [ColumnType] = try await ColumnType.find(of: statement, columnCount: row.count) {
+            try await actor.query($0)
+        }
+        return (result, types)
     }
 
     /// Finds the quoted words that are a column for any actor, before a row is printed. This usually ends

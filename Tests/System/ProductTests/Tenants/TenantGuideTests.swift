@@ -90,6 +90,14 @@ struct TenantGuideTests {
                 #""SELECT 1 FROM apus_actor WHERE json_extract(state, '$.note') LIKE 'MARK:org-10%'""#
             #expect(
                 try await shell("apus sql \(source) --key '*' \(total) \(states) 2> log") == #"{"total":1}"#)
+
+            let typed = """
+                "SELECT cents, CAST(10 AS TEXT) AS price, CAST(1 AS REAL) AS ratio, '007' AS code, \
+                'Wheat' COLLATE NOCASE AS crop FROM invoice; -- all" --merge "SELECT count(*) AS n FROM rows \
+                WHERE cents > '-1' AND price = 10 AND ratio / 2 = 0.5 AND code <> 7 AND crop = 'wheat'"
+                """
+            #expect(
+                try await shell("apus sql \(source) --key 'org-1/%' --json \(typed) 2> log") == #"{"n":2}"#)
         }
         let token = "APUS_ACCESS_TOKEN=" + (try await world.createToken(#"{"may":["read"]}"#).secret)
         #expect(try await shell("\(token) apus runs owed").contains("omits the kinds visit"))
