@@ -61,6 +61,18 @@ struct ReportTests {
         #expect(batches.last?.last == [.integer(1_249), .integer(1 << 61), .real(2)])
     }
 
+    @Test("A merge fails without actors, but runs without rows")
+    func mergeNeedsAnActor() throws {
+        let merge = RowMerge(statement: "SELECT count(*) FROM rows")
+        #expect(throws: OperatorFailure.self) { try merge.finish { _ in } }
+        var empty = Self.result(["a"], [.null])
+        empty.rows = []
+        try merge.add(empty)
+        var rows: [[SQLValue]] = []
+        try merge.finish { rows += $0.rows ?? [] }
+        #expect(rows == [[.integer(0)]])
+    }
+
     @Test("A merge rejects an actor whose column has another type")
     func differentTypesAreRejected() throws {
         var columns = ReportColumns()

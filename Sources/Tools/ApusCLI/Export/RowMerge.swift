@@ -26,10 +26,13 @@ final class RowMerge {
         }
     }
 
-    /// Passes the statement's rows to `body` in batches. Does nothing if no actor had a result.
+    /// Passes the statement's rows to `body` in batches. Throws if no actor has provided the columns.
     func finish(_ body: (DatabaseDocuments.Result) -> Void) throws(OperatorFailure) {
+        guard let table else {
+            throw .ended("--merge did not run, because the query ran on no actor; check the filter")
+        }
         do throws(SQLiteError) {
-            try table?.read(statement, body)
+            try table.read(statement, body)
         } catch {
             throw Self.failure(error)
         }
