@@ -29,7 +29,6 @@ struct Activation: ActorProcedure {
         let trace = shard.caller?.trace
         run.create(
             parent: caller?.parent, isReversible: caller?.startsReversibleChild == true, by: caller?.sender)
-        if let task = delegatedTask(of: caller) { run.deriveIdentity(fromWork: task) }
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
@@ -73,12 +72,6 @@ struct Activation: ActorProcedure {
             actor.whenCommitted { shard.settings.audit?(text, person, address) }
         }
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
-    }
-
-    /// Identifies the calling run's operation, if that operation creates a sub-agent by giving it a task.
-    private func delegatedTask(of caller: ShardRequest?) -> [UInt8]? {
-        guard actor.kind.isSubAgent, let caller, case .request = caller.request.operation else { return nil }
-        return caller.workID
     }
 
     /// Whether another actor's message causes the creation, and cannot wait longer for room in the outbox.

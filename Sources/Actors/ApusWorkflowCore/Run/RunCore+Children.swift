@@ -94,10 +94,4 @@ extension RunCore {
         isChanged = true
         if isNew { record.lineage.origin = parent.executionHash }
     }
-
-    /// Replaces the actor ID in the idempotency keys of a run that has not started.
-    package mutating func setOrigin(_ origin: UInt64) {
-        record.lineage.origin = origin
-        isChanged = true
-    }
 }

@@ -64,10 +64,6 @@ struct ActorRun {
         if host.formatVersion.supports(.countedEntries) { shared.core.countFurtherEntries() }
     }
 
-    /// Derives a new run's idempotency keys from the work that creates its actor. Unlike the actor's ID, that
-    /// work is the same if a restored run repeats it.
-    func deriveIdentity(fromWork workID: [UInt8]) { shared.core.setOrigin(XXH64.hash(workID)) }
-
     func loadHistory() throws { try execution.loadHistory() }
     /// Starts the workflow code, unless it has already started in this activation.
     func start() {
