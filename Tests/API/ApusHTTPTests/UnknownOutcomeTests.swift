@@ -128,9 +128,10 @@ struct UnknownOutcomeTests {
     @Test("A different request under the step's key is not sent, and nothing is reversed", arguments: 0..<3)
     func secondRequestIsRefused(form: Int) async throws {
         let (status, requests) = try await pay(
-            [200], isReversible: form == 1, isIrreversible: form == 2, body: Self.payTwo, rollback: Self.post)
+            form == 2 ? [202, 200] : [200], isReversible: form == 1, isIrreversible: form == 2,
+            body: Self.payTwo, rollback: Self.post)
         #expect(status == "inDoubt")
-        #expect(requests.map(\.body) == [Array(#""ada""#.utf8)])
+        #expect(requests.filter { $0.target != "/search" }.map(\.body) == [Array(#""ada""#.utf8)])
     }
 
     @Test("A failed request leaves the step's key to the next one", arguments: [401, 503, Bank.lost])

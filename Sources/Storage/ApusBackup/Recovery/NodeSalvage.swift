@@ -40,9 +40,9 @@ package struct NodeSalvage: RecoverySubject {
         source.kind == .directory
     }
 
-    /// Never uses the backup's tokens, which may have been revoked since.
     package var mayBeOutdated: Bool { false }
 
+    /// Never uses the backup's tokens, which may have been revoked since.
     package func review(_ report: inout RecoveryReport) throws -> [UInt8]? {
         if node.identity == nil {
             report.warnings.append("the identity is lost, so the backup's identity is used")

@@ -95,6 +95,7 @@ private struct CrashScenario {
     private let startsNextJobs: Bool
     private let concurrency: Int?
     private var random: SplitMix64
+    private var uncreatedKeys: ArraySlice<String> = Self.keys[...]
     private var offers: [JobNode.Offer] = []
     private var running: [JobNode.Offer] = []
     private var startedSteps: Set<String> = []
@@ -108,9 +109,14 @@ private struct CrashScenario {
         node = try JobNode(seed: seed)
         concurrency = seed.isMultiple(of: 3) ? 2 : nil
         if let concurrency { try node.setRule(#"{"concurrency":\#(concurrency)}"#) }
-        for key in Self.keys {
-            try node.create(key)
+        // A waiting step prevents next jobs, so their runs arrive one at a time.
+        for _ in 0..<(startsNextJobs ? 1 : Self.keys.count) {
+            try createRun()
         }
+    }
+
+    private mutating func createRun() throws {
+        if let key = uncreatedKeys.popFirst() { try node.create(key) }
     }
 
     mutating func performRandomEvent() throws {
@@ -124,7 +130,9 @@ private struct CrashScenario {
         case 7...8:
             if node.store.hasDeferredRecords { lossCount += 1 }
             try node.crash()
-        default: #expect(try node.count(of: "running") == running.count, "seed \(seed)")
+        default:
+            #expect(try node.count(of: "running") == running.count, "seed \(seed)")
+            if running.isEmpty { try createRun() }
         }
     }
 
@@ -134,6 +142,7 @@ private struct CrashScenario {
         repeat {
             try startJob()
             try finishJob()
+            if running.isEmpty { try createRun() }
             offers += node.takeOffers()
         } while !offers.isEmpty || !running.isEmpty
         #expect(startedSteps.count == Self.keys.count * JobNode.stepCount, "seed \(seed)")
