@@ -34,7 +34,9 @@ private struct Caller: DurableActor {
                     }
                     try await withThrowingTaskGroup(of: Void.self) { group in
                         for _ in 0..<3 { group.addTask { try await HTTP.post(url) } }
-                        group.addTask { try await HTTP.post(url + "/broken") }
+                        group.addTask {
+                            try await HTTP.post(url + "/broken", headers: ["Idempotency-Key": "b"])
+                        }
                         try await group.waitForAll()
                     }
                 }

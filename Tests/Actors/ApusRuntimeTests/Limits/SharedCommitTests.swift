@@ -67,7 +67,7 @@ struct SharedCommitTests {
     }
 
     @Test(
-        "W93 W230 W231: crashes that lose a queue's records neither repeat nor lose a job, nor exceed a bound",
+        "W93 W230 W231: losing a queue's records neither repeats nor loses a job, nor exceeds a bound",
         arguments: [false, true])
     func jobsSurviveLostOffers(startsNextJobs: Bool) throws {
         var lossCount = 0
