@@ -174,7 +174,6 @@ private struct StoredFailure: Codable {
     var history: [String]
     var errorType: String?
     var errorJSON: String?
-    /// Nil if it equals `timedOut`.
     var isOutcomeUnknown: Bool?
 
     init(_ failure: StepFailure) {
@@ -184,7 +183,7 @@ private struct StoredFailure: Codable {
         attempts = failure.attempts
         timedOut = failure.timedOut
         history = failure.history
-        isOutcomeUnknown = failure.isOutcomeUnknown == failure.timedOut ? nil : failure.isOutcomeUnknown
+        isOutcomeUnknown = failure.isOutcomeUnknown
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }
