@@ -123,8 +123,9 @@ struct IrreversibleTests {
         let (billing, bank) = try payout([.losesResponse], retry: .upTo(1))
         bank.change { $0.failingLookUps = .max }
         try billing.node.run(for: .minutes(1))
-        try billing.settle(.failStep("pay"))
-        #expect(try billing.doubtfulTransfers.map(\.path) == ["pay"] && billing.debited == Self.cents)
+        let detail = try billing.settle(.failStep("pay"))
+        #expect(try billing.doubtfulTransfers.map(\.path) == ["pay"], "\(detail)")
+        #expect(billing.debited == Self.cents)
     }
 
     @Test("A paused step that an operator completes makes the earlier work final")

@@ -153,7 +153,8 @@ struct APIEndpoint {
     private static func shapes(of request: JobRequest) -> (TypeShape?, TypeShape) {
         var required = ["lease": TypeShape.string]
         var optional = inputMembers(of: request.definition)
-        var output: TypeShape = .named(.members(), "Apus.JobReceipt")
+        var output: TypeShape = .named(
+            .members(optional: ["next": .document(JobAssignment.self)]), "Apus.JobReceipt")
         switch request {
         case .work: return (.members(["worker": .string], optional: optional), .document(WorkEvent.self))
         case .start: output = .document(JobAssignment.self)
@@ -162,7 +163,6 @@ struct APIEndpoint {
             optional["error"] = .document(JobError.self)
             optional["released"] = .boolean
             optional["next"] = .boolean
-            output = .document(FinishedJob.self)
         case .blob:
             required["op"] = .named(.literals(["get", "read", "write", "abort"]), "Apus.JobBlobOperation")
             for name in ["bytes", "name", "contentType"] { optional[name] = .string }
@@ -192,13 +192,8 @@ struct APIEndpoint {
 private struct JobAssignment: Codable {
     var input: JSONValue, step: String, attempt: Int, idempotencyKey: String, leaseMs: Int
     var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?, stream: String?
-    /// Only the assignment in a `FinishedJob` has a lease.
+    /// Only the `next` job in the output of `job/finish` has a lease.
     var lease: String?
-}
-
-/// The output of `job/finish`.
-private struct FinishedJob: Codable {
-    var next: JobAssignment?
 }
 
 private struct JobError: Codable {
