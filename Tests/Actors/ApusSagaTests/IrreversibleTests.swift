@@ -125,7 +125,7 @@ struct IrreversibleTests {
         try billing.node.run(for: .minutes(1))
         let detail = try billing.settle(.failStep("pay"))
         #expect(try billing.doubtfulTransfers.map(\.path) == ["pay"], "\(detail)")
-        #expect(billing.debited == Self.cents)
+        #expect(try billing.debited == Self.cents)
     }
 
     @Test("A paused step that an operator completes makes the earlier work final")
