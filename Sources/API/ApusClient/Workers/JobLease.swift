@@ -74,8 +74,9 @@ final class JobLease: Sendable {
         handlerTask.cancel()
         renewals.cancel()
         if case .outcome(let outcome) = end {
-            let isSuccess: Bool = if case .output = outcome { true } else { false }
-            let response: Payload? = await finish(with: outcome, startsNext: isSuccess ? startsNext() : false)
+            var asksForNext: Bool = false
+            if case .output = outcome { asksForNext = await startsNext() }
+            let response: Payload? = await finish(with: outcome, startsNext: asksForNext)
             if let next = response?["next"]?.members, let nextID = Lease(next["lease"]?.string ?? "") {
                 return .job(JobLease(nextID, actor, connection), assignment: next)
             }
