@@ -86,7 +86,7 @@ struct AttributeTable<Definition: DurableActor>: Sendable {
 
     /// The encoded `AttributeRecord` of a state; nil if the kind has no attributes. Runs user code.
     func record(of state: Definition.State) -> [UInt8]? {
-        guard !members.isEmpty else { return nil }
+        guard !schema.isEmpty else { return nil }
         let attributes = members.compactMap { name, attribute in
             attribute.values(state).map {
                 AttributeRecord.Attribute(name: name, isList: attribute.isList, values: $0)

@@ -128,6 +128,7 @@ extension LiveActor {
 
     /// Handles a duplicate request. Returns false if the request is new.
     func replyIfDuplicate(_ request: ShardRequest) -> Bool {
+        guard request.request.identityInActor != nil else { return false }
         do { try parts.actions.outcomes.convertStoredTurns(for: request.request, self) } catch {
             request.reply(.failure(error))
             return true

@@ -81,8 +81,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     /// Whether the actor's next record must be passed to `index`.
     func needsIndexing(windowBytes: Int) -> Bool {
-        if hasFailedKeyRead || mailbox.hasUnrecordedChanges { return true }
-        return mailbox.isPaged || mailbox.needsPaging(windowBytes: windowBytes)
+        hasFailedKeyRead || mailbox.needsIndexing(windowBytes: windowBytes)
     }
 
     /// Returns the changes to the mailbox's index that must share a record with `operations`.

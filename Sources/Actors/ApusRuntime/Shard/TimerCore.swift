@@ -42,6 +42,8 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
 
     /// Removes the key with the earliest deadline, unless that deadline is after `now`.
     mutating func popDue(_ now: UInt64) -> Key? {
+        // Cancelled deadlines need no lookup until they are due.
+        guard let first = heap.min, first.due <= now else { return nil }
         guard let due = nextDeadline(), due <= now else { return nil }
         let key = heap.removeMin().key
         tickets[key] = nil

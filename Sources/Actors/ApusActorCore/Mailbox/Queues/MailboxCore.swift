@@ -70,8 +70,10 @@ package struct MailboxCore: Sendable {
         for name in Array(queues.keys) { queues[name]?.loadFirstMessages(from: index) }
     }
 
-    /// Whether a change in memory is missing from the records that were passed to `record`.
-    package var hasUnrecordedChanges: Bool { index.hasUnrecordedChanges }
+    /// Whether the actor's next record must be passed to `record`.
+    package func needsIndexing(windowBytes: Int) -> Bool {
+        index.hasUnrecordedChanges || isPaged || needsPaging(windowBytes: windowBytes)
+    }
 
     package func needsPaging(windowBytes: Int) -> Bool {
         !index.isPaged && byteCount > windowBytes

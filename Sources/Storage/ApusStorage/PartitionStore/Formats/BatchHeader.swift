@@ -37,7 +37,12 @@ package struct BatchHeader: Hashable, Sendable {
 
     /// The row's hash in the hash chain. Only the header is hashed, because its CRC already covers the
     /// entries.
-    package var hash: UInt64 { XXH64.hash(encoded) }
+    package var hash: UInt64 { Self.hash(ofRow: encoded) }
+
+    /// Returns the `hash` of a sealed row, without encoding its header again.
+    static func hash(ofRow row: [UInt8]) -> UInt64 {
+        row.withUnsafeBytes { XXH64.hash(UnsafeRawBufferPointer(rebasing: $0.prefix(byteCount))) }
+    }
 
     /// Writes the header, including the checksum, into the reserved first bytes of `row`.
     package static func seal(

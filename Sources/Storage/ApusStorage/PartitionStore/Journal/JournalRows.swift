@@ -73,7 +73,7 @@ struct JournalRows {
         let header = builder.seal(sequence: sequence + 1, oldest: oldestSequence, previousHash: hash)
         try journal.append(builder.row, sequence: header.sequence, deletingThrough: old)
         sequence = header.sequence
-        hash = header.hash
+        hash = BatchHeader.hash(ofRow: builder.row)
         try witness.write(Witness(sequence: sequence, hash: hash))
         retention.add(
             sequence: sequence, bytes: builder.row.count, marks: builder.marks, cuts: builder.truncations,

@@ -7,6 +7,7 @@ struct WALPreallocator {
     /// The size of each write of zeros. Linux caches a large write as one folio (a block of page cache), and
     /// later commits are slower in larger folios, so the size is kept small.
     private static let writeBytes: Int = 32 << 10
+    private static let zeros: [UInt8] = [UInt8](repeating: 0, count: writeBytes)
 
     private let path: String
     /// The number of bytes to preallocate at a time. Zero disables preallocation.
@@ -37,7 +38,8 @@ struct WALPreallocator {
             let end = max(size, used) + step
             do throws(StoreError) {
                 for offset in stride(from: size, to: end, by: Self.writeBytes) {
-                    let zeros = [UInt8](repeating: 0, count: min(Self.writeBytes, end - offset))
+                    var zeros: [UInt8] = Self.zeros
+                    zeros.removeLast(max(0, offset + Self.writeBytes - end))
                     try StoreFile.writeAll(descriptor, zeros, at: offset, path: path)
                 }
             } catch .full {
