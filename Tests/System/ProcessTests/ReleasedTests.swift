@@ -56,6 +56,22 @@ extension ProcessTests {
             }
         }
 
+        @Test("The deploy check names a scope whose failed work release 0.11 has left to a catch block")
+        func keptWorkIsReported() async throws {
+            let release = try ReleasedFixture.named("0.11.0")
+            try await release.withArchive { fixture in
+                let program: String = try Programs.path(ReleasedFixture.program)
+                let backup: String = fixture.directory + "/base-backups/on-demand"
+                let arguments = ["verify", "--with", program, "--from", backup, "--kind", "join"]
+                let check = try ChildProcess(
+                    Programs.path("apus"), arguments, environment: release.environment)
+                #expect(try await check.waitForExit(within: .seconds(240)) == .exited(1))
+                #expect(check.output.text.contains(#""both" has failed and kept its work"#))
+                try await Self.run(
+                    "apus", arguments + ["--accept", "both"], environment: release.environment)
+            }
+        }
+
         @Test("The backup of a released cluster restores all of its data into a new cluster")
         func releasedClusterBackupIsRestored() async throws {
             let release = try ReleasedFixture.named("0.8.0")

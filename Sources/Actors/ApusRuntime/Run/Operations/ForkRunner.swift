@@ -103,6 +103,7 @@ struct ForkRunner {
         case .join(let branches), .race(let branches):
             let found = branches.map(\.name)
             guard found == asked else { throw stall(at: node, recorded: found, asked: asked) }
+            recorder.review?.endedFork(at: node)
             restrictToCompensatingBranches(&request, at: node)
             recordedResults = branches.map(BranchResult.init)
         case _ where recorder.skippedIterations?.contains(node) == true:

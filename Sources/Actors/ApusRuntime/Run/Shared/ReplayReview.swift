@@ -155,6 +155,19 @@ struct ReplayReview {
         doubt(request.name, "is in progress, and changes its branches or kind when its actor next wakes")
     }
 
+    /// Reports a fork whose failed work release 0.11 has left to the code that catches its error.
+    func endedFork(at fork: Node) {
+        guard shared.core.rollbackCause == nil, let outcome = history.recordedOperation(at: fork) else {
+            return
+        }
+        let kept: [Node] = ScopeOutcomes(in: history).rollbacksOfFailures(in: fork, endingAs: outcome)
+        guard RunPlans(host, shared).mayHaveEffect(anyOf: kept) else { return }
+        doubt(
+            history.path(of: fork).name,
+            "has failed and kept its work, but later runs reverse that work before the `catch` block",
+            advice: "if that block reverses the work too, guard it with `version` as its first line")
+    }
+
     /// Reviews `removed` or `formerly:`. `abandons` is true if the operation would end without consent.
     func declaration(of name: String, in scope: Node, abandons: Bool) {
         guard history.node(named: name, in: scope) != nil else { return }
