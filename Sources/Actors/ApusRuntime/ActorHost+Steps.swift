@@ -80,8 +80,8 @@ extension ActorHost {
 
     /// Returns the idempotency key of the step that a history entry records.
     package static func idempotencyKey(
-        of entry: HistoryEntry, actor: ActorAddress, id: ActorID, in store: StoreIdentity
+        of entry: HistoryEntry, actor: ActorAddress, id: ActorID, lineage: RunLineage, in store: StoreIdentity
     ) -> String {
-        entry.idempotencyKey(run: LiveActor.runName(store, actor, id))
+        entry.idempotencyKey(run: LiveActor.runName(store, actor, id, lineage.withoutRestarts))
     }
 }

@@ -200,7 +200,8 @@ package final class HarnessNode<R: Registry>: Sendable {
         writer.fixed(store.identity.cluster.high)
         writer.fixed(store.identity.cluster.low)
         writer.string(actor.address.description)
-        writer.varint(actor.id.rawValue)
+        let run: RunRecord? = actor.run.flatMap { try? RunRecord.decode($0) }
+        writer.varint(run?.lineage.origin ?? actor.id.rawValue)
         return writer.bytes
     }
 

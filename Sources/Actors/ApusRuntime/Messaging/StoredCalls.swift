@@ -384,7 +384,7 @@ extension ActorRequest.Operation {
 
 extension ActorMessage {
     /// The bytes from which the idempotency key of the called action is derived.
-    fileprivate func workID(at place: InboxPosition) -> [UInt8]? {
+    func workID(at place: InboxPosition) -> [UInt8]? {
         repeatedWorkID ?? workHash.map { TurnOperation.itemID($0) + (isOneWay ? place.id : []) }
     }
 

@@ -29,6 +29,8 @@ struct Activation: ActorProcedure {
         let trace = shard.caller?.trace
         run.create(
             parent: caller?.parent, isReversible: caller?.startsReversibleChild == true, by: caller?.sender)
+        // The earlier actor of a tombstone may have had the same identity.
+        if caller?.parent == nil, tombstone == nil { deriveKeysFromCreation(at: time) }
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
@@ -72,6 +74,12 @@ struct Activation: ActorProcedure {
             actor.whenCommitted { shard.settings.audit?(text, person, address) }
         }
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
+    }
+
+    private func deriveKeysFromCreation(at time: Timestamp) {
+        let identity: CreationIdentity? =
+            actor.kind.isSubAgent ? .delegation : CreationIdentity(by: shard.caller, at: time)
+        if let identity { run.setOrigin(identity.origin(at: address)) }
     }
 
     /// Whether another actor's message causes the creation, and cannot wait longer for room in the outbox.

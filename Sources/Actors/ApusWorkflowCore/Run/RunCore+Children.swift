@@ -92,6 +92,12 @@ extension RunCore {
         record.parent = parent
         record.closer = nil
         isChanged = true
-        if isNew { record.lineage.origin = parent.executionHash }
+        if isNew { setOrigin(parent.executionHash) }
+    }
+
+    /// Replaces the actor ID in the idempotency keys of a run that has not started.
+    package mutating func setOrigin(_ origin: UInt64) {
+        record.lineage.origin = origin
+        isChanged = true
     }
 }

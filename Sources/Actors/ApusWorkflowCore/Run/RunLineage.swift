@@ -25,7 +25,8 @@ package struct RunLineage: Hashable, Sendable {
     /// For each rewind, the sequence number of the first entry after it.
     package private(set) var rewinds: [UInt64] = []
     /// A value that replaces the actor ID in the run's idempotency keys (W8, W11). For a restored actor, it
-    /// is the original actor ID. For a child run, it is a hash of the parent's `start` operation.
+    /// is the original actor ID. For a child run, it is a hash of the parent's `start` operation, and for
+    /// another actor, of its creation if that can be recognized after a restore.
     package var origin: UInt64?
 
     package init() {}

@@ -213,7 +213,7 @@ struct CommittedState {
             partitions[index].paths[actor, default: [:]][entry.path] = entry.sequence
         }
         checkTime(entry.operation, old?.operation, name, turn.time, now)
-        recordStep(entry, turn, rows.rows[actor]?.stored.address)
+        recordStep(entry, turn, rows.rows[actor]?.stored)
     }
 
     private static func isFinal(_ operation: HistoryOperation) -> Bool {
@@ -258,9 +258,12 @@ struct CommittedState {
         }
     }
 
-    private mutating func recordStep(_ entry: HistoryEntry, _ turn: DecodedTurn, _ address: ActorAddress?) {
-        guard case .step(let state, _, _, _) = entry.operation, let address else { return }
-        let key = ActorHost.idempotencyKey(of: entry, actor: address, id: turn.subject, in: identity)
+    private mutating func recordStep(_ entry: HistoryEntry, _ turn: DecodedTurn, _ actor: StoredActor?) {
+        guard case .step(let state, _, _, _) = entry.operation, let actor else { return }
+        let run: RunRecord? = actor.run.flatMap { try? RunRecord.decode($0) }
+        let key = ActorHost.idempotencyKey(
+            of: entry, actor: actor.address, id: turn.subject, lineage: run?.lineage ?? RunLineage(),
+            in: identity)
         var fact = CommittedStep(partition: turn.partition, epoch: turn.epoch, isDone: false)
         switch state {
         case .completed, .failed, .uncommitted, .commitPending: fact.isDone = true

@@ -106,11 +106,12 @@ final class SteppedNode {
     /// Submits a request, and returns a function that reads its result.
     @discardableResult
     func submit(
-        _ operation: ActorRequest.Operation, to path: String
+        _ operation: ActorRequest.Operation, to path: String, key: String? = nil
     ) throws -> () -> Result<ActorReply, ActorError>? {
         requestCount += 1
         let target = try #require(ActorAddress(path: path))
-        let request = ActorRequest(target: target, operation: operation, identity: .key("\(requestCount)"))
+        let request = ActorRequest(
+            target: target, operation: operation, identity: .key(key ?? "\(requestCount)"))
         let results = Collected<Result<ActorReply, ActorError>>()
         requests.append((request, results))
         submit(request, results)
@@ -119,8 +120,10 @@ final class SteppedNode {
     }
 
     @discardableResult
-    func perform(_ operation: ActorRequest.Operation, on path: String) throws -> ActorReply {
-        let result = try submit(operation, to: path)
+    func perform(
+        _ operation: ActorRequest.Operation, on path: String, key: String? = nil
+    ) throws -> ActorReply {
+        let result = try submit(operation, to: path, key: key)
         try run()
         let outcome: Result<ActorReply, ActorError> = try #require(result())
         guard confirmsPlans, case .failure(let error) = outcome,

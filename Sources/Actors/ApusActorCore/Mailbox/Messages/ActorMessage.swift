@@ -52,8 +52,8 @@ package struct ActorMessage: Hashable, Sendable {
     package var content: Content
     /// The encoded `TraceContext` of the operation that sent the message.
     package var encodedTrace: [UInt8]?
-    /// A hash of the calling operation and its input. Unlike the message number, it stays the same when a
-    /// restored run repeats the call.
+    /// A hash of the sending operation and its input. Unlike the message number, it stays the same when a
+    /// restored run repeats the operation.
     package var workHash: UInt64?
     /// For a resent one-way call, the bytes from which the idempotency key of the failed call was derived.
     package var repeatedWorkID: [UInt8]?
@@ -75,7 +75,7 @@ package struct ActorMessage: Hashable, Sendable {
     }
 
     /// When a returned message that moves to another actor was first reported, in microseconds since 1970. It
-    /// is encoded as the work hash, which only calls use.
+    /// is encoded as the work hash, which responses do not use.
     package var reportedAt: UInt64? {
         get { isResponse ? workHash : nil }
         set { workHash = newValue }

@@ -64,6 +64,8 @@ struct ActorRun {
         if host.formatVersion.supports(.countedEntries) { shared.core.countFurtherEntries() }
     }
 
+    func setOrigin(_ origin: UInt64) { shared.core.setOrigin(origin) }
+
     func loadHistory() throws { try execution.loadHistory() }
     /// Starts the workflow code, unless it has already started in this activation.
     func start() {

@@ -47,7 +47,9 @@ struct RunCalls {
         }
         var post = post
         post.trace = recorder.traces.trace(at: node)
-        self.post(host.message(post), at: node, resuming: call) { sent, operation in
+        var message: ActorMessage = host.message(post)
+        if message.isSend { message.workHash = workHash(of: post.body, at: node, in: scope) }
+        self.post(message, at: node, resuming: call) { sent, operation in
             let sent = rollback == nil ? sent : recording(post.queue, post.body, in: sent)
             let entry = recorder.addEntry(.send(sent), at: node)
             let compensation = compensations.add(rollback, named: name, argument: post.body, to: node)
@@ -180,12 +182,16 @@ struct RunCalls {
     private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) -> ActorMessage {
         var message = host.message(outgoing.content, to: outgoing.target, in: recorder.traces.trace(at: node))
         if !outgoing.awaitsRun, outgoing.childStart == nil {
-            // The hash lets the receiver recognize the work if a restored or recovered run repeats the call.
-            message.workHash = StableNames.seed(
-                run: recorder.executionName(in: scope), path: recorder.path(of: node),
-                count: XXH64.hash(outgoing.input))
+            message.workHash = workHash(of: outgoing.input, at: node, in: scope)
         }
         return message
+    }
+
+    /// Returns the hash by which the receiver recognizes an operation that a restored or recovered run repeats.
+    private func workHash(of argument: [UInt8], at node: Node, in scope: Node) -> UInt64 {
+        StableNames.seed(
+            run: recorder.executionName(in: scope), path: recorder.path(of: node), count: XXH64.hash(argument)
+        )
     }
 
     /// Adds a message to the outbox. While the outbox is full, tries again periodically.
