@@ -21,18 +21,18 @@ package enum IrreversiblePlacement {
         if core.record.isReversibleChild { return .reversibleChild }
         let history: WorkflowCore = core.history
         let scopes: [Node] = history.ancestors(of: step)
+        if let scope = scopes.first, let obstacle = deadlineOrRace(around: scope, in: core) {
+            return obstacle
+        }
         var isInBranch: Bool = false
         var earlier: [Node] = []
         var awaited: [Node] = []
         for (inner, outer) in zip(scopes, scopes.dropFirst()) {
-            switch history.form(of: inner) {
-            case .deadlineBody: return .deadline(history.path(of: outer))
-            case .branch where core.forks[outer]?.rule == .first: return .race(history.path(of: outer))
-            case .branch:
+            if history.form(of: inner) == .branch {
                 isInBranch = true
                 awaited += rollbacks(awaitedBy: inner, of: outer, in: history)
-            case .plain, .reversibleAttempt, .stoppableBody, .stopWait:
-                if isInBranch { earlier += rollbacks(under: outer, besides: inner, in: history) }
+            } else if isInBranch {
+                earlier += rollbacks(under: outer, besides: inner, in: history)
             }
         }
         func operation(of rollback: Node) -> HistoryPath {
@@ -42,6 +42,21 @@ package enum IrreversiblePlacement {
             return .earlierRollback(operation(of: rollback))
         }
         return awaited.first(where: mayHaveEffect).map { .siblingRollback(operation(of: $0)) }
+    }
+
+    /// Returns the innermost deadline or race that contains a scope. The code after it treats
+    /// the work of a late body or of a loser as reversed.
+    package static func deadlineOrRace(around scope: Node, in core: borrowing RunCore) -> Obstacle? {
+        let history: WorkflowCore = core.history
+        let scopes: [Node] = [scope] + history.ancestors(of: scope)
+        for (inner, outer) in zip(scopes, scopes.dropFirst()) {
+            switch history.form(of: inner) {
+            case .deadlineBody: return .deadline(history.path(of: outer))
+            case .branch where core.forks[outer]?.rule == .first: return .race(history.path(of: outer))
+            default: continue
+            }
+        }
+        return nil
     }
 
     /// Returns the pending rollbacks of the work that precedes a child run which `scope` starts now. The

@@ -313,7 +313,7 @@ struct IrreversibleTests {
 
     @Test(
         "A child stalls if its parent can reverse earlier work, until the step moves to the parent",
-        arguments: ["plain", "checkpoint", "rollback", "debit"])
+        arguments: ["plain", "checkpoint", "rollback", "debit", "deadline"])
     func reversibleChildStalls(form: String) throws {
         struct Payout: DurableActor {
             var bank: Bank?
@@ -334,7 +334,13 @@ struct IrreversibleTests {
             let payer = Payer { workflow, _ in
                 if form == "debit" || form == "checkpoint" { try await workflow.debit(1) }
                 if form == "checkpoint" { try await workflow.rollbackCheckpoint("final") }
-                try await workflow.start("child", \Family.payout, "p", rollback: form == "rollback")
+                if form == "deadline" {
+                    try await workflow.withDeadline("soon", in: .days(1)) { body in
+                        _ = try await body.start("child", \Family.payout, "p")
+                    }
+                } else {
+                    try await workflow.start("child", \Family.payout, "p", rollback: form == "rollback")
+                }
                 try await workflow.awaitRun("end", \Family.payout, "p")
                 if paysInParent { try await workflow.transfer(1, at: bank) }
             }
@@ -342,7 +348,7 @@ struct IrreversibleTests {
         }
         let node = try SteppedNode(family(paysInParent: false))
         try node.send(#""lamp""#, to: "orders", of: Billing.payer)
-        if form == "rollback" || form == "debit" {
+        if form != "plain", form != "checkpoint" {
             #expect(try node.status(of: "payout/p") == "stalled" && bank.state.requestCount == 0)
             try node.deploy(family(paysInParent: true))
         }

@@ -73,7 +73,8 @@ package struct ChildCall: Hashable, Sendable {
         case rollBack
         /// Closes the child run if it has failed or was cancelled.
         case close
-        /// Like `start`, from a parent that can still reverse earlier work. Requires format version 11.
+        /// Like `start`, from a parent that can still reverse earlier work, or is in a deadline or a race.
+        /// Requires format version 11.
         case startAfterReversibleWork(input: [UInt8])
 
         /// The child's input, or nil if the request does not start it.

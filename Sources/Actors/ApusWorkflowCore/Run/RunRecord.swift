@@ -90,8 +90,8 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether code has destroyed the actor, which remains only until its rollbacks have ended (W287).
     package var isBeingDestroyed: Bool = false
     package var deferredCancellation: DeferredCancellation?
-    /// Whether the parent has started the run with `rollback: true`, or after work that it can still reverse.
-    /// It is false before format version 11.
+    /// Whether the parent has started the run with `rollback: true`, in a deadline or a race, or after work
+    /// that it can still reverse. It is false before format version 11.
     package var isReversibleChild: Bool = false
 
     package init(

@@ -125,9 +125,11 @@ struct ChildRuns {
         return .startReversible(input: start.input, abandons: ledger.owesRollback(of: path))
     }
 
+    /// Whether this run can reverse the work before a child that `scope` starts, or abandon that scope.
     private func followsReversibleWork(in scope: WorkflowCore.Node) -> Bool {
         guard host.formatVersion.supports(.irreversibleSteps) else { return false }
         if shared.core.record.isReversibleChild { return true }
+        if IrreversiblePlacement.deadlineOrRace(around: scope, in: shared.core) != nil { return true }
         let rollbacks = IrreversiblePlacement.rollbacks(precedingChildOf: scope, in: shared.core.history)
         return !rollbacks.isEmpty && RunPlans(host, shared).mayHaveEffect(anyOf: rollbacks)
     }

@@ -42,10 +42,10 @@ struct IrreversibleSteps {
             """
         case .reversibleChild:
             """
-            is in a child run that was started with `rollback: true` or after work with a pending rollback, \
-            so a parent can reverse earlier work; move the step to that parent, after `awaitRun`, or cancel \
-            this run with a rollback; a new child can have the step if `rollbackCheckpoint` precedes a \
-            `start` without `rollback: true`
+            is in a child run that was started with `rollback: true`, in a deadline or a race, or after work \
+            with a pending rollback, so a parent can reverse earlier work; move the step to that parent, or \
+            cancel this run with a rollback; a new child can have the step if its `start` is outside \
+            deadlines and races, follows a `rollbackCheckpoint`, and has no `rollback: true`
             """
         case .earlierRollback(let path):
             """
