@@ -11,7 +11,7 @@ package struct TakenMessage: Hashable, Sendable {
     package var priority: UInt8
     /// The delivery count, starting at 1.
     package var deliveryCount: UInt64
-    /// A hash of the message's deduplication or idempotency key, or 0 if it has none.
+    /// A hash of the message's deduplication key or of the run's request that sent it, or else 0.
     package var keyHash: UInt64
     /// The encoded `RequestContext` of the client that sent the message, if any.
     package var sender: [UInt8]?

@@ -24,13 +24,16 @@ struct StepKeyTests {
     }
 
     private func effects(
-        input: Int = 0, _ orders: [String], key: String? = nil, _ way: WorkflowHarness<Lab>.Mode = .live
+        input: Int = 0, _ orders: [String], key: String? = nil, requestKey: String? = nil,
+        _ way: WorkflowHarness<Lab>.Mode = .live
     ) async throws -> [String] {
         try await WorkflowHarness { Lab($0, Self.checkout) }.run(way) { node -> [String] in
             try await node.create("lab", "a", input: #"{"start":\#(input)}"#)
             for (index, order) in orders.enumerated() {
-                _ = try await node.perform(
-                    "lab", "a", .send(queue: "jobs", body: Payload("\"\(order)\"")), as: key.map { .key($0) })
+                let send = ActorRequest.Operation.send(
+                    queue: "jobs", body: Payload("\"\(order)\""),
+                    options: MessageOptions(deduplicationKey: key))
+                _ = try await node.perform("lab", "a", send, as: requestKey.map { .key($0) })
                 try await node.waitFor("the charge") {
                     try await node.settledStatus() == "waiting"
                         && node.effects.distinctNames.count == index + 2
@@ -52,6 +55,11 @@ struct StepKeyTests {
         for records in 1..<12 {
             #expect(try await effects(["A", "B"], .crashedAfter(records: records)) == expected, "\(records)")
         }
+    }
+
+    @Test("W11: a message that a client sends again with a new idempotency key gets the same keys")
+    func resentMessageKeepsKeys() async throws {
+        #expect(try await effects(["A"], requestKey: "one") == effects(["A"], requestKey: "two"))
     }
 
     @Test("W11: another message or another input gets other keys and random values")

@@ -76,10 +76,10 @@ struct MessageIntake {
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
             sender: request.request.encodedOrigin)
         let identity = request.request.identityInActor
-        let work: RequestIdentityID? = request.resendableWork.map(RequestIdentityID.key)
+        let work: String? = request.resendableWork
         guard
             let message = queues.enqueue(
-                outgoing, requester: waits ? identity?.encoded : nil, identity: work ?? identity, host)
+                outgoing, requester: waits ? identity?.encoded : nil, work: work, host)
         else {
             let full = ActorError.queueFull(queue, capacity: rules.capacity)
             // Store the error for a session request, because a delayed duplicate must fail too (A13). Do not

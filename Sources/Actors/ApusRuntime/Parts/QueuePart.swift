@@ -115,14 +115,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
-    /// - Parameter identity: The sending request, whose idempotency key distinguishes messages with equal
-    ///   bodies.
+    /// - Parameter work: Identifies the run's operation that has sent the message. Like a deduplication key, it
+    ///   distinguishes messages with equal bodies. A client's idempotency key does not, because a message that
+    ///   is sent again after a restore has a new one.
     func enqueue(
-        _ message: OutgoingMessage, requester: [UInt8]? = nil, identity: RequestIdentityID? = nil,
+        _ message: OutgoingMessage, requester: [UInt8]? = nil, work: String? = nil,
         origin: UInt64? = nil, failure: DeliveryFailure? = nil, _ host: any TurnHost
     ) -> QueuedMessage? {
-        var key = message.options.deduplicationKey
-        if case .key(let idempotencyKey) = identity { key = idempotencyKey }
+        let key: String? = work ?? message.options.deduplicationKey
         let now = host.now
         reserveNumbers(host)
         return mailbox.enqueue(
