@@ -8,17 +8,17 @@ extension ScheduleTable {
     }
 
     /// Adds the declared schedules, and replaces any others with their names.
-    /// - Parameter start: The time after which a new schedule is first due. A replacement instead continues
-    ///   from `now`, because the replaced schedule fires for the earlier times.
+    /// - Parameter start: Returns the time after which a new schedule is first due. A replacement instead
+    ///   continues from `now`, because the replaced schedule fires for the earlier times.
     package mutating func apply(
-        _ declarations: [Schedule], since start: Timestamp, at now: Timestamp
+        _ declarations: [Schedule], since start: (Schedule) -> Timestamp, at now: Timestamp
     ) -> [Change] {
         var replaced: [[UInt8]: Schedule] = [:]
         var changes: [Change] = []
         for var schedule in declarations {
             let old: Schedule? = self[schedule.name]
             if old?.hasSameDefinition(as: schedule) == true { continue }
-            let origin: Timestamp = old == nil ? min(start, now) : now
+            let origin: Timestamp = old == nil ? min(start(schedule), now) : now
             if case .every(let interval, _) = schedule.rule { schedule.rule = .every(interval, from: origin) }
             guard let next = schedule.rule.next(after: origin) else { continue }
             schedule.nextDueTime = next
@@ -104,5 +104,19 @@ extension ScheduleTable {
             }
         }
         return changes
+    }
+}
+
+extension Schedule {
+    /// Returns the ID of the partition's item that stores when this declaration started. The ID depends on
+    /// the rule, so that a changed rule never applies to the time before its deploy.
+    package func startItemID(kind: String) -> [UInt8] {
+        var encodedRule = ByteWriter(capacity: 64)
+        rule.write(to: &encodedRule)
+        var writer = ByteWriter(capacity: 64)
+        writer.string(kind)
+        writer.string(name)
+        writer.fixed(XXH64.hash(encodedRule.bytes))
+        return writer.bytes
     }
 }

@@ -9,6 +9,9 @@ import ApusWorkflowCore
 ///
 /// An outdated hibernated actor is loaded without its code, as for a management command, so no hook or
 /// migration runs. The backfill stores no progress: each owner compares the stored schedules with its code.
+///
+/// The partition stores when each declaration started. A new schedule starts then for all existing actors, so
+/// that an actor misses no time while it is parked or waits for the scan, even if the owner changes.
 final class ScheduleBackfill: BackgroundTask {
     struct Cursor: ScanCursor {
         let store: any HostStore
@@ -50,9 +53,12 @@ final class ScheduleBackfill: BackgroundTask {
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
-    /// When this owner began to apply its declarations. A new schedule starts then for all existing actors,
-    /// so that an actor misses no time while it waits for the scan.
-    private(set) var startTime: Timestamp?
+    /// The start of each declaration, by `Schedule.startItemID`; nil until the partition's items are read.
+    private var starts: [[UInt8]: Timestamp]?
+    /// Changes that are deferred until the first actor exists, so that an empty partition needs no file.
+    private var pendingStartChanges: [TurnOperation] = []
+    /// Whether `starts` has exactly the declarations of this owner's code.
+    private var hasUpdatedStarts: Bool = false
     var nextScan: UInt64?
 
     init(_ partition: OwnedPartition) {
@@ -65,20 +71,68 @@ final class ScheduleBackfill: BackgroundTask {
     }
 
     func requestScan() {
-        guard startTime == nil, shard.settings.replayCheck == nil, !kinds.isEmpty else { return }
+        guard !hasUpdatedStarts, shard.settings.replayCheck == nil else { return }
         guard shard.store.formatVersion.supports(.declaredSchedules) else {
+            guard !kinds.isEmpty else { return }
             let version: FormatVersion = FormatFeature.declaredSchedules.firstVersion
             shard.upgradeWaitlist.add(until: version) { [weak partition] in
                 if let partition, !partition.hasEnded { partition.walker.backfillSchedules() }
             }
             return
         }
-        startTime = partition.now(shard.reading)
-        if partition.position > .zero { nextScan = 0 }
+        do {
+            try updateStarts()
+            if partition.position > .zero, !kinds.isEmpty { nextScan = 0 }
+        } catch {
+            // `begin` repeats the read, and reports the error.
+            nextScan = 0
+        }
     }
 
-    func begin() -> Cursor? {
+    fileprivate func loadStarts() throws -> [[UInt8]: Timestamp] {
+        if let starts { return starts }
+        var stored: [[UInt8]: Timestamp] = [:]
+        if partition.position > .zero, shard.settings.replayCheck == nil {
+            for item in try shard.store.items(of: .partition, in: partition.id, space: .schedule) {
+                stored[item.id] = Timestamp(rawValue: try RetentionItem.decode(item.body))
+            }
+        }
+        starts = stored
+        return stored
+    }
+
+    /// Starts the new declarations. Deletes the start of each removed declaration, which would otherwise fire
+    /// for the time of its absence if a later release adds it again.
+    private func updateStarts() throws {
+        guard !hasUpdatedStarts else { return }
+        let stored: [[UInt8]: Timestamp] = try loadStarts()
+        var current: [[UInt8]: Timestamp] = [:]
+        for kind in kinds {
+            for declaration in kind.declaredSchedules {
+                let id: [UInt8] = declaration.startItemID(kind: kind.name)
+                let start: Timestamp = stored[id] ?? partition.now(shard.reading)
+                current[id] = start
+                guard stored[id] == nil else { continue }
+                pendingStartChanges.append(.put(.schedule, id: id, RetentionItem.encode(start.rawValue)))
+            }
+        }
+        for id in stored.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) where current[id] == nil {
+            pendingStartChanges.append(.delete(.schedule, id: id))
+        }
+        starts = current
+        hasUpdatedStarts = true
+        if partition.position > .zero { storeStarts() }
+    }
+
+    /// Writes the deferred changes of the starts. Call this after creating an actor.
+    func storeStarts() {
+        guard !pendingStartChanges.isEmpty else { return }
+        partition.record(exchange(&pendingStartChanges, with: []).map(TurnOperation.ofPartition))
+    }
+
+    func begin() throws -> Cursor? {
         nextScan = nil
+        try updateStarts()
         let loaded: [LiveActor] = partition.actors.sortedActors.filter {
             $0.parts.schedules.table.isOutdated(by: $0.kind.declaredSchedules)
         }
@@ -120,10 +174,15 @@ extension RunRecord {
 extension Activation {
     /// Records the kind's new and changed declared schedules.
     func applyDeclaredSchedules() {
-        guard actor.run.record.acceptsSchedules else { return }
-        let start: Timestamp = actor.partition.walker.declarations.startTime ?? actor.now
-        let operations: [TurnOperation] = actor.parts.schedules.applyDeclarations(
-            since: max(start, Timestamp(rawValue: actor.createdAt)), actor)
+        guard !actor.kind.declaredSchedules.isEmpty, actor.run.record.acceptsSchedules else { return }
+        // If the read fails, the backfill's own read has failed too or is still to come. Its scan then
+        // includes this actor.
+        guard let starts = try? actor.partition.walker.declarations.loadStarts() else { return }
+        func start(of declaration: Schedule) -> Timestamp {
+            let id: [UInt8] = declaration.startItemID(kind: actor.kind.name)
+            return max(starts[id] ?? actor.now, Timestamp(rawValue: actor.createdAt))
+        }
+        let operations: [TurnOperation] = actor.parts.schedules.applyDeclarations(since: start(of:), actor)
         guard !operations.isEmpty else { return }
         actor.parts.refreshTimes()
         actor.record(operations) {}

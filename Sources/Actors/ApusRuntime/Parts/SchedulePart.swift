@@ -222,8 +222,8 @@ final class SchedulePart: ActorPart {
     }
 
     /// Applies the kind's declared schedules, and returns the operations to record.
-    /// - Parameter start: The time after which a new schedule is first due.
-    func applyDeclarations(since start: Timestamp, _ host: any PartHost) -> [TurnOperation] {
+    /// - Parameter start: Returns the time after which a new schedule is first due.
+    func applyDeclarations(since start: (Schedule) -> Timestamp, _ host: any PartHost) -> [TurnOperation] {
         let declarations: [Schedule] = host.kind.declaredSchedules
         guard !declarations.isEmpty, keepsInputs else { return [] }
         guard host.admission.version.supports(.declaredSchedules) else { return [] }

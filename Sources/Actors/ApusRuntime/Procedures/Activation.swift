@@ -34,7 +34,7 @@ struct Activation: ActorProcedure {
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
-        let declared: [TurnOperation] = parts.schedules.applyDeclarations(since: time, actor)
+        let declared: [TurnOperation] = parts.schedules.applyDeclarations(since: { _ in time }, actor)
         if !declared.isEmpty { parts.refreshTimes() }
         bytes += declared.byteCount
         let mustAccept = mustAcceptMessagesOfCreation

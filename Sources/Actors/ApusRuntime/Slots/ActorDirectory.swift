@@ -247,6 +247,7 @@ final class ActorDirectory {
         register(actor)
         recentlyCreated.append(actor.id)
         partition.walker.expiry.storeRules()
+        partition.walker.declarations.storeStarts()
         shard.counters.creations += 1
     }
 

@@ -33,7 +33,7 @@ extension PartitionStore {
 extension StateStore {
     /// The spaces of the partition's own items that a new owner loads.
     private static let takeoverSpaces: [ItemSpace] = [
-        .completion, .outbox, .inbox, .call, .connectedActor, .retention, .claim, .limit, .hold,
+        .completion, .outbox, .inbox, .call, .connectedActor, .retention, .claim, .limit, .hold, .schedule,
     ]
     /// Bounds the reads for a long backlog.
     private static let takeoverRowsMax: Int = 4_096

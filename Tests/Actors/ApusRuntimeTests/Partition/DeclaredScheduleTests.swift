@@ -206,6 +206,20 @@ struct DeclaredScheduleTests {
         #expect(try hours(node, since: hour) == [[1, 2], [1, 2]])
     }
 
+    @Test("A new owner keeps the start of a declaration, unless its rule is new", arguments: [false, true])
+    func startSurvivesRestart(changesRule: Bool) throws {
+        let (node, hour) = try node(Release<NoDeclarations>())
+        try node.command(.park(reason: "repair"), on: "books/ended")
+        if changesRule { try node.deploy(Release<Slower>()) } else { try node.deploy(Release<Hourly>()) }
+        try node.run(for: .hours(1))
+        try node.deploy(Release<Hourly>())
+        try node.run(for: .minutes(1))
+        try node.command(.release, on: "books/ended")
+        try node.run(for: .hours(1))
+        let expected: [Int] = changesRule ? [2] : [1, 2]
+        #expect(try hours(node, since: hour) == [expected, expected])
+    }
+
     @Test("Declared schedules and their firings do not prevent expiry")
     func declarationsDoNotPreventExpiry() throws {
         func check<Schedules: Declarations>(_: Schedules.Type, idle: Duration, then wait: Duration) throws {
