@@ -93,6 +93,16 @@ package struct ScheduleStatuses: Sendable {
 
     mutating func remove(_ name: String) -> [ScheduleTable.Change] { update(name) { $0 = ScheduleStatus() } }
 
+    /// Stores a failure under the name `NAME.failed-NUMBER`, before the outcome of other work replaces it.
+    ///
+    /// A command for the original name therefore never repeats an input that later work may have superseded.
+    mutating func keepUnderOwnName(_ failed: Firing) -> [ScheduleTable.Change] {
+        let suffix: String = ".failed-\(failed.number)"
+        var kept: Firing = failed
+        kept.schedule = failed.schedule.prefix(bytes: Schedule.nameBytesMax - suffix.utf8.count) + suffix
+        return update(kept.schedule) { $0.lastFiring = kept }
+    }
+
     mutating func store(_ status: ScheduleStatus?, id: [UInt8]) {
         statuses[id] = status
         if status?.failedFiring == nil {

@@ -297,18 +297,21 @@ package struct ScheduleTable: Sendable {
     ) -> [Change] {
         let name: String = firing.schedule
         if isOvertaken(firing) { return removeStatusIfEnded(name) }
+        var changes: [Change] = []
         if let failed = repeatableFailure(of: name), failed.invocation != firing.invocation {
-            warnings.append(.replacedFailure(schedule: name, dueTime: failed.dueTime))
+            changes += statuses.keepUnderOwnName(failed)
         }
         var last: Firing = firing
-        guard case .failed = outcome else {
-            guard self[name] != nil else { return statuses.remove(name) }
+        if case .failed = outcome {
+            last.end(outcome, at: now)
+            last.input = firing.input
+            changes += statuses.update(name) { $0.lastFiring = last }
+        } else if self[name] == nil {
+            changes += statuses.remove(name)
+        } else {
             last.end(.completed(output: nil), at: now)
-            return statuses.update(name) { $0.lastFiring = last }
+            changes += statuses.update(name) { $0.lastFiring = last }
         }
-        last.end(outcome, at: now)
-        last.input = firing.input
-        var changes: [Change] = statuses.update(name) { $0.lastFiring = last }
         for old in endedFailures.dropLast(Self.endedFailuresMax) { changes += statuses.remove(old.schedule) }
         return changes
     }

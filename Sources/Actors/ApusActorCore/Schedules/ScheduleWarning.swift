@@ -4,8 +4,6 @@ import ApusBase
 package enum ScheduleWarning: Hashable, Sendable {
     /// `onWake` has replaced a schedule with more missed times than the table can queue.
     case droppedTimes(schedule: String, from: Timestamp)
-    /// The outcome of a one-time schedule has replaced the failure of other work with the same name.
-    case replacedFailure(schedule: String, dueTime: Timestamp)
     /// The action of a schedule that is catching up takes longer than its interval.
     case growingBacklog(schedule: String)
 }

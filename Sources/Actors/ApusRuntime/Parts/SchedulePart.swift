@@ -158,13 +158,6 @@ final class SchedulePart: ActorPart {
                     \(ScheduleTable.firingsMax) missed times; those since \
                     \(time.rawValue.instant.text ?? "") will not fire
                     """)
-            case .replacedFailure(let name, let time):
-                host.logger.warning(
-                    """
-                    the failed firing of schedule "\(name)" of \(host.address) that was due at \
-                    \(time.rawValue.instant.text ?? "") is no longer listed as a problem, because a firing \
-                    with another action or input has ended; give separate work separate schedule names
-                    """)
             case .growingBacklog(let name):
                 guard isFirst(warning) else { continue }
                 host.logger.warning(
@@ -409,7 +402,6 @@ final class SchedulePart: ActorPart {
         let now: Timestamp = host.now
         let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
         let status: [TurnOperation] = update { $0.noteOutcome(of: firing, outcome, at: now) }
-        logWarnings(host)
         return operations + status
     }
 

@@ -84,8 +84,8 @@ struct InstalmentTests {
         try node.perform(.action("setBankDown", input: Payload("false")), on: Self.path)
     }
 
-    private func runSchedule() throws -> String {
-        let command: Steering = .runSchedule(name: "rent").with(options: .repeatChanges)
+    private func runSchedule(_ name: String = "rent") throws -> String {
+        let command: Steering = .runSchedule(name: name).with(options: .repeatChanges)
         let reply: ActorReply = try node.perform(.steer(command), on: Self.path)
         guard case .output(let document) = reply else { return "" }
         return document["detail"]?.string ?? ""
@@ -141,7 +141,7 @@ struct InstalmentTests {
         #expect(try runSchedule().contains("the failed firing"))
         try node.run(for: .hours(2))
         #expect(try list("paid") == #"["jan","feb"]"#)
-        #expect(node.logLines(with: "no longer listed").isEmpty)
+        #expect(try node.describe(Self.path)["failedSchedules"] == nil)
     }
 
     @Test("The output of `run` warns of a second firing")
@@ -155,11 +155,22 @@ struct InstalmentTests {
         #expect(detail.contains("also fires at its due time"))
     }
 
-    @Test("The log names a failure that the next one's outcome replaces")
-    func replacedFailureIsLogged() throws {
+    @Test("A failure stays repeatable after other work with its name has ended", arguments: [false, true])
+    func failureOutlastsOtherWork(otherFails: Bool) throws {
         try fail("jan")
-        try plan("feb", in: 1)
+        if otherFails {
+            try fail("feb")
+            _ = try runSchedule()
+        } else {
+            try plan("feb", in: 1)
+        }
         try node.run(for: .hours(1))
-        #expect(node.logLines(with: "no longer listed").count == 1)
+        restart(after: .hours(1))
+        let failures: [Payload] = try node.describe(Self.path)["failedSchedules"]?.elements ?? []
+        #expect(failures.map { $0["schedule"]?.string } == ["rent.failed-1"])
+        _ = try runSchedule("rent.failed-1")
+        try node.run(for: .hours(1))
+        #expect(try list("paid") == #"["feb","jan"]"#)
+        #expect(try node.describe(Self.path)["failedSchedules"] == nil)
     }
 }
