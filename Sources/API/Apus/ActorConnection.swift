@@ -44,7 +44,8 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
 
     /// Durable data of this connection, up to 8 KiB of JSON. Clients do not receive it.
     ///
-    /// If a deploy changes the type so that the stored value cannot be decoded, it reads as `init()`.
+    /// If a deploy changes the type so that the stored value cannot be decoded, the connection ends as timed
+    /// out, and the client connects again. Only `onDisconnect` then reads the state as `init()`.
     public var state: Definition.PerConnectionState {
         get {
             guard changedState == nil, !storedRecord.state.isEmpty,

@@ -15,6 +15,8 @@ package struct ConnectionRules: Sendable {
     package var signals: Set<String>
     /// Fails with `actor.validation_error` if the parameters of `onConnect` cannot be decoded.
     package var validateParameters: @Sendable ([UInt8]) throws(ActorError) -> Void
+    /// Returns whether the kind's `PerConnectionState` can decode a stored value. It runs user code.
+    package var canDecodeState: @Sendable ([UInt8]) -> Bool
 
     /// Reads a kind's connection settings. Returns nil if the kind does not implement `onConnect`.
     init?<Definition: DurableActor>(_ definition: Definition) {
@@ -25,6 +27,7 @@ package struct ConnectionRules: Sendable {
         validateParameters = { bytes throws(ActorError) in
             _ = try PayloadCoding.decodeInput(Definition.OnConnectParameters.self, from: bytes)
         }
+        canDecodeState = { (try? EvolvingValue<Definition.PerConnectionState>().decode($0)) != nil }
     }
 }
 

@@ -93,6 +93,28 @@ private struct Store<Amount: Codable & Sendable & LosslessStringConvertible>: Re
 }
 private struct Library<Count: Counting>: Registry { let reader = Reader<Count>() }
 
+private struct Forum<Mark: Codable & Sendable & LosslessStringConvertible>: DurableActor {
+    struct State: DurableState { var log: [String] = [] }
+    struct PerConnectionState: Defaulted { var mark: Mark? }
+    struct Actions: Declarations {
+        let marks = Query<[String]> { $0.connections().map { $0.state.mark?.description ?? "reset" } }
+    }
+
+    func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
+        turn.state.log.append("connected")
+        connection.state.mark = Mark("true") ?? Mark("1")
+    }
+
+    func onDisconnect(_ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason)
+    {
+        turn.state.log.append(reason.name)
+    }
+}
+
+private struct Forums<Mark: Codable & Sendable & LosslessStringConvertible>: Registry {
+    let forum = Forum<Mark>()
+}
+
 @Suite("Changed types", .timeLimit(.minutes(1)))
 struct ChangedTypeTests {
     @Test("Messages and calls wait for code that has their kind and decodes them", arguments: [false, true])
@@ -156,6 +178,22 @@ struct ChangedTypeTests {
         try await iterate(with: Pages.self)
         try await reader.send(true, to: \.stop)
         #expect(try await reader.awaitRun().page == 24)
+    }
+
+    @Test("A client whose connection state cannot be decoded connects again")
+    func undecodableConnectionStateReconnects() async throws {
+        let old = try await TestNode(Forums<Bool>())
+        let user = try await old.user("ada")
+        let connection = try await user.client.forum("a").openConnection(NoInput())
+        var gaps = connection.gaps.makeAsyncIterator()
+        let node = try await old.deploy(switchingTo: Forums<Int>())
+        #expect(try await !node.client.forum("a").marks().contains("reset"))
+        #expect(try await gaps.next() != nil)
+        try await node.settle()
+        #expect(try await node.client.forum("a").marks() == ["1"])
+        let log: [String] = try await node.client.forum("a").snapshot().state.log
+        #expect(log == ["connected", "timed_out", "connected"])
+        await user.client.close()
     }
 
     @Test("A connection state keeps unread properties, and follows declared renames")

@@ -5,7 +5,8 @@ import ApusProtocol
 public enum DisconnectReason: Hashable, Sendable {
     /// The client closed the connection.
     case left
-    /// The client was unreachable for the whole grace period.
+    /// The client was unreachable for the whole grace period, or a deploy made the connection's state
+    /// unreadable.
     case timedOut
     /// The same client opened another connection to the actor.
     case replaced

@@ -112,7 +112,12 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             guard earlier.key.number < call.key.number else { throw DisconnectReason.replaced.error }
         }
         guard call.position == nil else { throw table.closureReason(for: call.key).error }
-        if table.openRecords[call.key.id] != nil { end([call.key.id], .replaced, host) }
+        if table.openRecords[call.key.id] != nil {
+            end([call.key.id], .replaced, host)
+        } else if table.endedRecords.contains(where: { $0.id == call.key.id }) {
+            // The wake for this request can have ended the session's previous connection.
+            runHooks(host)
+        }
         // Check that the actor is still active, because `onDisconnect` may have destroyed it.
         guard host.isActive, let hooks = host.instance as? any ConnectionHooks else { throw ActorError.moved }
         guard table.openRecords.count < rules.options.connectionsMax else {
@@ -138,7 +143,28 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     // MARK: Ending
 
+    /// Ends the connections whose state the deployed code cannot decode. Call it before the first turn, which
+    /// would read such a state as `init()`. The timer runs their `onDisconnect`.
+    ///
+    /// The reason is `timedOut`, because released clients connect again only after that reason.
+    func endUndecodableConnections(_ host: any ConnectionHost) {
+        let records: [ConnectionRecord] = table.openRecords.values.filter { !$0.state.isEmpty }
+            .sorted { $0.ordinal < $1.ordinal }
+        for start in stride(from: 0, to: records.count, by: Self.batchSize) {
+            let ids: [ConnectionID] = host.runUserCode(.value) {
+                records[start...].prefix(Self.batchSize).filter { !rules.canDecodeState($0.state) }.map(\.id)
+            }
+            guard host.isActive else { return }
+            if !ids.isEmpty { markEnded(ids, .timedOut, host) }
+        }
+    }
+
     private func end(_ ids: [ConnectionID], _ reason: DisconnectReason, _ host: any ConnectionHost) {
+        markEnded(ids, reason, host)
+        runHooks(host)
+    }
+
+    private func markEnded(_ ids: [ConnectionID], _ reason: DisconnectReason, _ host: any ConnectionHost) {
         // Use a nested function to release the draft before `table` is mutated, which avoids copy-on-write.
         func changes() -> [ConnectionChange] {
             var draft = ConnectionDraft(table)
@@ -149,7 +175,6 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         store(changes(), in: &turn, host)
         host.deadlinesChanged()
         host.record(turn, also: []) {}
-        runHooks(host)
     }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {

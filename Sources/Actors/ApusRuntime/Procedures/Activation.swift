@@ -270,6 +270,8 @@ struct Activation: ActorProcedure {
         run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
             applyDeclaredSchedules()
+            // A replay check reports these connections instead.
+            if actor.replayCheck == nil { parts.connections?.endUndecodableConnections(actor) }
             let earlier: ScheduleTable? = actor.replayCheck == nil ? nil : parts.schedules.table
             if let failure = performWakeHook() {
                 park(afterWakeHookThrew: failure, after: backoff)
