@@ -55,6 +55,8 @@ actor ReplicaLoop {
     private var isRoundPosted = false
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
+    /// The journal's number of group commits, and the time of the tick that first found that number.
+    private var lastCommit: (count: UInt64, time: Duration)?
     private var lastTickTime: Duration?
     private var probeStartedAt: Duration?
     private var isMarkedSlow: Bool = false
@@ -192,9 +194,13 @@ actor ReplicaLoop {
 
     private func handleTick() {
         let time = EventLoop.now
+        // Count commits instead of batches, because one large batch needs several syncs.
+        let commitCount: UInt64 = store.commitCount
+        if commitCount > lastCommit?.count ?? 0 { lastCommit = (commitCount, time) }
         health.tick(
             late: lastTickTime.map { time - $0 - Self.tickInterval } ?? .zero,
             waiting: (probeStartedAt ?? unsyncedBatches.first?.since).map { time - $0 },
+            sinceLastSync: lastCommit.map { time - $0.time },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
         lastTickTime = time
         health.isLowOnDisk = store.isLowOnDisk

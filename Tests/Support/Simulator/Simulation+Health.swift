@@ -16,6 +16,7 @@ package struct PlacementChange: Hashable, Sendable {
 struct SimulatedHealth {
     var meter: HealthMeter = HealthMeter()
     var lastTickAt: UInt64?
+    var lastSyncAt: UInt64?
     /// The submission time of each unsynced journal batch.
     var batchTimes: [UInt64] = []
     /// The start and end of the disk probe in progress.
@@ -84,7 +85,8 @@ extension Simulation {
         }
         health.meter.tick(
             late: .microseconds(now - (health.lastTickAt ?? now)) - .microseconds(Self.tickMicros),
-            waiting: (health.probe?.lowerBound ?? health.batchTimes.first).map { .microseconds(now - $0) })
+            waiting: (health.probe?.lowerBound ?? health.batchTimes.first).map { .microseconds(now - $0) },
+            sinceLastSync: health.lastSyncAt.map { .microseconds(now - $0) })
         health.lastTickAt = now
         health.meter.isLowOnDisk = machines[index].freeSpace != .ample
         let isMarked: Bool = process.client.map?.slowNodes.contains(node(index, seenBy: index)) ?? false
@@ -96,6 +98,7 @@ extension Simulation {
 
     /// Records a sync that left only the batches in `journalWrites` unsynced.
     func recordJournalSync(_ process: SimulatedProcess) {
+        process.health.lastSyncAt = now
         guard let oldest = process.health.batchTimes.first else { return }
         process.health.meter.recordSync(latency: .microseconds(now - oldest))
         process.health.batchTimes = process.health.batchTimes.suffix(process.journalWrites.count)

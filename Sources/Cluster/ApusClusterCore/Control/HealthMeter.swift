@@ -4,7 +4,8 @@
 /// Responding to probes does not prove that the disk works, so syncs are timed by the code that waits for
 /// them. A process whose disk stalls stops sending heartbeats, and is treated as failed.
 package struct HealthMeter: Sendable {
-    /// The sync latency at which the disk counts as stalled and the process stops sending heartbeats.
+    /// How long writes can wait without any completed sync before the disk counts as stalled, and the process
+    /// stops sending heartbeats.
     package static let stallThreshold = Duration.seconds(3)
     /// The latency thresholds for health levels 1 to 8.
     static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map {
@@ -42,6 +43,7 @@ package struct HealthMeter: Sendable {
     private var averageSyncLatency = Duration.zero
     private var averageLoopDelay = Duration.zero
     private var pendingSyncAge: Duration?
+    private var timeSinceLastSync: Duration?
     private var idleTicks: Int = 0
     /// The size of the records that wait to be synced, replicated or applied.
     package private(set) var backlogBytes = 0
@@ -72,8 +74,12 @@ package struct HealthMeter: Sendable {
     /// - Parameters:
     ///   - late: How late the event loop's timer fired.
     ///   - waiting: The age of the oldest pending sync, or nil if there is none.
+    ///   - sinceLastSync: The time since the journal last completed a sync, or nil if it has completed none.
     ///   - backlogBytes: The size of the records that wait to be synced, replicated or applied.
-    package mutating func tick(late: Duration, waiting: Duration?, backlogBytes: Int = 0) {
+    package mutating func tick(
+        late: Duration, waiting: Duration?, sinceLastSync: Duration? = nil, backlogBytes: Int = 0
+    ) {
+        timeSinceLastSync = sinceLastSync
         self.backlogBytes = backlogBytes
         ticksSinceRelapse += 1
         if ticksSinceRelapse >= Self.damageMemoryTicks { forgottenRelapseCount = relapseCount }
@@ -99,5 +105,11 @@ package struct HealthMeter: Sendable {
         idleTicks >= Self.probeTicks && (isMarkedSlow || averageSyncLatency >= Self.latencyThresholds[1])
     }
 
-    package var isStalled: Bool { pendingSyncAge.map { $0 >= Self.stallThreshold } ?? false }
+    /// Whether the disk makes no progress. After a burst, a write waits for many syncs, so its age alone
+    /// shows only that the disk is slow.
+    package var isStalled: Bool {
+        guard let pendingSyncAge, pendingSyncAge >= Self.stallThreshold else { return false }
+        guard let timeSinceLastSync else { return true }
+        return timeSinceLastSync >= Self.stallThreshold
+    }
 }

@@ -83,6 +83,17 @@ import Testing
         #expect(meter.health == 0)
     }
 
+    @Test("D35: a disk that completes syncs during a backlog is slow, and is stalled only when they stop")
+    func backlogIsNoStall() {
+        var meter = HealthMeter()
+        meter.tick(late: .zero, waiting: .seconds(10), sinceLastSync: .milliseconds(300))
+        #expect(!meter.isStalled && meter.health == 8)
+        meter.tick(late: .zero, waiting: .seconds(13), sinceLastSync: .seconds(3))
+        #expect(meter.isStalled)
+        meter.tick(late: .zero, waiting: .milliseconds(1), sinceLastSync: .seconds(60))
+        #expect(!meter.isStalled, "the first write after an idle period")
+    }
+
     @Test("D35: a pending sync affects the score, and a blocked disk stops heartbeats")
     func blockedDiskStopsHeartbeats() {
         #expect(meter(waiting: 600).health == 6)
