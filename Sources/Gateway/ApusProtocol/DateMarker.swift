@@ -48,6 +48,13 @@ package enum DateMarker {
 
     /// Replaces the marked dates in well-formed JSON with strings such as `"2026-07-01T09:00:00.250Z"`.
     package static func asText(_ json: [UInt8]) -> [UInt8] {
+        asText(json, formatter: timestamp(secondsSince2001:))
+    }
+
+    /// Replaces the marked dates in well-formed JSON with strings.
+    /// - Parameter formatter: Converts seconds since 2001 to text that needs no escaping. If it returns nil,
+    ///   the number stays.
+    package static func asText(_ json: [UInt8], formatter: (Double) -> String?) -> [UInt8] {
         var text = [UInt8]()
         var copied = 0
         var index = 0
@@ -61,9 +68,11 @@ package enum DateMarker {
             case UInt8(ascii: ","), UInt8(ascii: ":"), UInt8(ascii: "["), 0x20, 0x0A, 0x0D, 0x09:
                 number = index + 1
             case UInt8(ascii: "E") where isMarked(index, span):
-                if let date = date(number..<index, span) {
+                if let date = seconds(at: number..<index, span).flatMap(formatter) {
                     text.append(contentsOf: json[copied..<number])
+                    text.append(UInt8(ascii: "\""))
                     text.append(contentsOf: date.utf8)
+                    text.append(UInt8(ascii: "\""))
                     copied = index + mark.count
                 }
                 index += mark.count
@@ -118,16 +127,20 @@ package enum DateMarker {
         return index + mark.count == json.count || !(0x30...0x39 ~= json[index + mark.count])
     }
 
-    private static func date(_ place: Range<Int>, _ json: borrowing Span<UInt8>) -> String? {
+    private static func seconds(at place: Range<Int>, _ json: borrowing Span<UInt8>) -> Double? {
         let digits = json.extracting(place).withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) }
-        guard let seconds = Double(digits), abs(seconds) < 1e12 else { return nil }
+        return Double(digits)
+    }
+
+    private static func timestamp(secondsSince2001 seconds: Double) -> String? {
+        guard abs(seconds) < 1e12 else { return nil }
         let micros = microsWithinSecond(of: seconds)
         let unixSeconds = Int(seconds.rounded(.down)) + 978_307_200
         let millis = unixSeconds * 1_000 + micros / 1_000
         guard let text = DateText.text(millis: millis, alwaysWithMillis: micros > 0) else { return nil }
-        guard !micros.isMultiple(of: 1_000) else { return "\"\(text)\"" }
+        guard !micros.isMultiple(of: 1_000) else { return text }
         let lastDigits = String(1_000_000 + micros).suffix(3)
-        return "\"\(text.dropLast())\(lastDigits)Z\""
+        return "\(text.dropLast())\(lastDigits)Z"
     }
 
     /// Rounds the fraction to microseconds, but never into the next second, which may be in another year.
