@@ -83,13 +83,14 @@ package protocol WrappedResult: Codable, Sendable {
     init(wrapping json: [UInt8]) throws
 }
 
-/// Controls what happens when a workflow turn or commit exceeds the state or record size limit.
-package enum OversizedTurn {
-    /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
+/// Marks the workflow code that an agent's tool call runs.
+package enum ToolTask {
+    /// Whether the current task runs a tool.
     ///
-    /// Tools set it, because a model's choices must not stall a run. It therefore also applies to an
-    /// irreversible step that follows work which it cannot make final.
-    @TaskLocal package static var shouldFail: Bool = false
+    /// A model's choices must not stall a run. In a tool, these operations therefore throw an error instead:
+    /// a turn or commit that exceeds a size limit, and an irreversible step that follows work which it cannot
+    /// make final.
+    @TaskLocal package static var isInTool: Bool = false
 }
 
 /// Lets a library add a wait before operations that an earlier execution may have attempted.

@@ -241,8 +241,8 @@ package final class StepRequest: Sendable {
         self.job = job
         isRemote = remoteInput != nil
         self.formerName = formerName
-        failsIfOversized = commit != nil && OversizedTurn.shouldFail
-        failsIfMisplaced = finality != nil && OversizedTurn.shouldFail
+        failsIfOversized = commit != nil && ToolTask.isInTool
+        failsIfMisplaced = finality != nil && ToolTask.isInTool
         self.limit = limit
         self.name = name
         self.scope = scope
@@ -341,7 +341,7 @@ package struct TurnRequest: Sendable {
     package var rollback: TurnCompensation?
     /// Whether the turn's record also discards the pending rollbacks of its scope.
     package var finalizesScope: Bool = false
-    package let failsIfOversized: Bool = OversizedTurn.shouldFail
+    package let failsIfOversized: Bool = ToolTask.isInTool
 }
 
 package struct ForkRequest: Sendable {
@@ -350,9 +350,9 @@ package struct ForkRequest: Sendable {
         package var role: BranchRole = .branch
         /// Runs the branch's code in the given scope.
         package var body: @Sendable (WorkflowCore.Node) async throws -> RecordedValue
-        /// Whether an oversized turn fails instead of stalling the run. The value is captured here because
-        /// the branch's task does not inherit task-local values.
-        package let failsIfOversized: Bool = OversizedTurn.shouldFail
+        /// Whether a tool starts the branch. The value is captured here because the branch's task does not
+        /// inherit task-local values.
+        package let isInTool: Bool = ToolTask.isInTool
     }
 
     package var name: String

@@ -176,7 +176,7 @@ extension Workflow {
         let branch = Branch<Definition, ToolOutput>(name) { scope in
             try await UsageLedger.$toolScope.withValue(site.usageScope) {
                 do {
-                    return try await OversizedTurn.$shouldFail.withValue(true) {
+                    return try await ToolTask.$isInTool.withValue(true) {
                         ToolOutput(try await body(&scope))
                     }
                 } catch  where !(error is RunClosed) {

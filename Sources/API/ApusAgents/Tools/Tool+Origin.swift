@@ -36,7 +36,7 @@ extension Tool {
         _ body: @escaping @Sendable (inout Turn<Definition>, Input, PromptOrigin) throws -> Output
     ) -> Tool {
         typedTool(name, description, needsApproval, operation: .turn) { workflow, input, site in
-            try await OversizedTurn.$shouldFail.withValue(true) {
+            try await ToolTask.$isInTool.withValue(true) {
                 try await workflow.turn("tool") { turn -> ToolOutput in
                     let value = try TraceSpan.startToolCall(site.call).enclosingTurn {
                         try body(&turn, input, site.origin ?? PromptOrigin())

@@ -220,7 +220,7 @@ struct ForkRunner {
             do {
                 result = .success(
                     try await Self.$currentBranch.withValue(scope) {
-                        try await OversizedTurn.$shouldFail.withValue(branch.failsIfOversized) {
+                        try await ToolTask.$isInTool.withValue(branch.isInTool) {
                             try await branch.body(scope)
                         }
                     })
@@ -266,7 +266,7 @@ struct ForkRunner {
             return
         }
         if case .success(let value) = result, fork.resultBytes + value.bytes.count > RecordedValue.bytesMax,
-            !fork.request.branches[index].failsIfOversized
+            !fork.request.branches[index].isInTool
         {
             // The results are not recorded yet, so code that returns less can continue from the same steps.
             recorder.stall(
