@@ -18,7 +18,7 @@ final class Leases {
         var isOverdue: Bool = false
         /// The attempt's span. It stays open while the actor hibernates.
         var span: TraceSpan?
-        /// Whether the task has been told that this job has taken over a kept slot.
+        /// Whether the task has been notified that this job occupies a kept slot.
         fileprivate var isAnnounced: Bool = false
         fileprivate var renewedAt: UInt64 = 0
         fileprivate var progressedAt: UInt64 = 0
@@ -93,7 +93,7 @@ final class Leases {
         }
     }
 
-    /// Tells the task the step of a job in a kept slot. A short, successful job saves this message.
+    /// Notifies the task which step occupies a kept slot. A short, successful job needs no notification.
     func announce(_ claim: StepClaim) {
         guard claim.record.job?.number != 0, let state = claim.jobState, !state.isAnnounced else { return }
         state.isAnnounced = true
