@@ -6,7 +6,10 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
 
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
 /** @typedef {import("../types/index.js").ChatMessage} ChatMessage */
+/** @typedef {import("../types/index.js").ChatPart} ChatPart */
 /** @typedef {import("../types/index.js").ChatState} ChatState */
+/** @typedef {import("../types/index.js").FilePart} FilePart */
+/** @typedef {readonly (Blob | BlobReference)[]} Files */
 /**
  * A prompt and its answer.
  * @typedef {object} Exchange
@@ -14,6 +17,7 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
  * @property {ChatMessage} [answer]
  * @property {number} [number]
  * @property {boolean} [isLocal] whether the prompt has not appeared in the transcript yet
+ * @property {Files} [files] the files of a local prompt, which `prompt` omits
  * @property {boolean} [isFromStream] whether the answer was built from chunks, which lack times and approvers
  */
 
@@ -23,6 +27,10 @@ export const loading = Object.freeze(
 
 /** @param {string} promptID */
 const answerID = promptID => `${promptID}-answer`
+
+/** @param {Exchange[]} exchanges @param {string} id the ID of a prompt or of its answer */
+const findExchange = (exchanges, id) =>
+  exchanges.find(({ prompt }) => [prompt.id, answerID(prompt.id)].includes(id))
 
 /** @param {Exchange} exchange */
 const isUnfinished = ({ answer }) => !answer || ["queued", "running"].includes(answer.metadata?.status ?? "")
@@ -99,12 +107,11 @@ export class Chat {
    */
   send = async (content, { id = uuid(), whenBusy, metadata, files } = {}) => {
     /** @type {Exchange} */
-    const local = { prompt: { id, role: "user", parts: [{ type: "text", text: content }] }, isLocal: true }
+    const local =
+      { prompt: { id, role: "user", parts: [{ type: "text", text: content }] }, isLocal: true, files }
     if (!this.#exchanges.some(({ prompt }) => prompt.id === id)) this.#exchanges.push(local)
     try {
-      const blobs = files?.length || this.#upload ? await this.#store(files ?? []) : []
-      const prompt = { content, id, whenBusy, metadata }
-      await this.#command("prompt", blobs.length > 0 ? { ...prompt, files: blobs } : prompt)
+      await this.#prompt({ content, id, whenBusy, metadata }, files ?? [])
     } catch (error) {
       this.#exchanges = this.#exchanges.filter(exchange => exchange !== local)
       this.#publish()
@@ -117,10 +124,14 @@ export class Chat {
   }
 
   /**
-   * Replaces a prompt, deletes all later messages, and answers again.
+   * Replaces a prompt's text, keeps its files, deletes all later messages, and answers again.
    * @param {string} id @param {string} content @returns {Promise<void>}
    */
-  edit = (id, content) => this.#command("prompt", { content, id: uuid(), replacing: id })
+  edit = (id, content) => {
+    const loaded = findExchange(this.#exchanges, id)
+    const files = loaded ? this.#filesOf(loaded) : () => this.#readFiles(id)
+    return this.#prompt({ content, id: uuid(), replacing: id }, files)
+  }
 
   /** Answers a prompt again, and deletes all later messages. @param {string} id @returns {Promise<void>} */
   regenerate = id => this.#command("regenerateAnswer", id)
@@ -159,16 +170,46 @@ export class Chat {
     this.#publish()
   }
 
+  /** @param {object} prompt @param {Files | (() => Promise<Files>)} files */
+  async #prompt(prompt, files) {
+    const mustWait = typeof files === "function" || files.length > 0 || this.#upload
+    const blobs = mustWait ? await this.#store(files) : []
+    await this.#command("prompt", blobs.length > 0 ? { ...prompt, files: blobs } : prompt)
+  }
+
+  /** @param {Exchange} exchange @returns {Files} */
+  #filesOf({ prompt, files }) {
+    const { kind, key } = this.#actor
+    const parts = /** @type {readonly (ChatPart | FilePart)[]} */ (prompt.parts)
+    const fileParts = /** @type {FilePart[]} */ (parts.filter(part => part.type === "file"))
+    // A part has no size. The node uses only the ID, and reads the other properties from its storage.
+    return files ?? fileParts.map(({ url, mediaType }) =>
+      ({ id: url.slice(url.lastIndexOf("/") + 1), kind, key, size: 0, contentType: mediaType }))
+  }
+
+  /** Searches the transcript for a prompt that is not loaded. @param {string} id @returns {Promise<Files>} */
+  async #readFiles(id) {
+    let before
+    do {
+      const page = parse(await this.#actor.call("uiMessages", { before }))
+      const exchange = findExchange(exchangesOf(page.messages), id)
+      if (exchange) return this.#filesOf(exchange)
+      before = page.before ?? undefined
+    } while (before !== undefined)
+    return []
+  }
+
   /**
    * Uploads a prompt's files after those of earlier prompts, so that the prompts keep their order.
-   * @param {readonly (Blob | BlobReference)[]} files
+   * @param {Files | (() => Promise<Files>)} files
    * @returns {Promise<BlobReference[]>}
    */
   async #store(files) {
     const storeAll = async () => {
       /** @type {BlobReference[]} */
       const blobs = []
-      for (const file of files) blobs.push("id" in file ? file : await this.#storeOnce(file))
+      const list = typeof files === "function" ? await files() : files
+      for (const file of list) blobs.push("id" in file ? file : await this.#storeOnce(file))
       return blobs
     }
     const upload = this.#upload = Promise.resolve(this.#upload).then(storeAll, storeAll)

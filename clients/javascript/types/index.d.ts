@@ -377,7 +377,7 @@ export interface Chat {
   approve(id: string, approved: boolean, reason?: string): Promise<void>
   /** Prepends the previous page of the transcript to `messages`. */
   loadOlder(): Promise<void>
-  /** Replaces a prompt, deletes all later messages, and answers again. */
+  /** Replaces a prompt's text, keeps its files, deletes all later messages, and answers again. */
   edit(id: string, content: string): Promise<void>
   /** Answers a prompt again or retries its failed answer, and deletes all later messages. */
   regenerate(id: string): Promise<void>

@@ -148,6 +148,31 @@ test("a prompt's files are uploaded once, and later prompts keep their order", a
   assert.deepEqual((await node.reply("prompt", "p")).input, first.input)
 })
 
+test("an edit keeps the files of a loaded, an older and a local prompt", async () => {
+  const file = id => ({ type: "file", mediaType: "image/png", url: `/v2/actors/chat/a/blobs/${id}` })
+  const withFile = id => [{ ...prompt(id), parts: [file(`${id}1`), ...prompt(id).parts] }, answer(id)]
+  const page = { messages: [...withFile("b"), prompt("c"), answer("c")], before: 2 }
+  const node = await openChat(page)
+  const reference = id => ({ id, kind: "chat", key: ["a"], size: 0, contentType: "image/png" })
+  const nextPrompt = async () => {
+    await settle()
+    const { replacing, files } = (await node.reply("prompt")).input
+    return [replacing, files]
+  }
+  node.chat.edit("b", "new")
+  node.chat.edit("c", "new")
+  assert.deepEqual([await nextPrompt(), await nextPrompt()], [["b", [reference("b1")]], ["c", undefined]])
+
+  node.chat.edit("a", "new")
+  node.chat.send("next", { id: "d", files: [reference("d1")] })
+  node.chat.edit("d", "new")
+  await settle()
+  await node.page(page)
+  assert.deepEqual((await node.page({ messages: withFile("a") })).input, { before: 2 })
+  assert.deepEqual([await nextPrompt(), await nextPrompt(), await nextPrompt()],
+    [["a", [reference("a1")]], [undefined, [reference("d1")]], ["d", [reference("d1")]]])
+})
+
 test("a prompt whose upload is rejected disappears, and does not block the next one", async () => {
   const node = await openChat({ messages: [] })
   const rejected = node.chat.send("read", { files: [new Blob(["hi"])] })
