@@ -10,6 +10,8 @@ package protocol RunDriver: AnyObject, Sendable {
     var input: [UInt8]? { get }
     /// The globally unique identifier of this run.
     var runName: [UInt8] { get }
+    /// The format version at the start of this execution.
+    var formatVersion: FormatVersion { get }
     /// The time of the last record that the branch has executed or replayed (W8).
     func historyTime(in branch: WorkflowCore.Node) -> Timestamp
     /// Returns a hash of the input that a branch has received so far. Idempotency keys and random numbers are

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
@@ -121,18 +122,18 @@ private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codab
     case failed(StoredFailure)
     case rejected(ActorError)
 
-    init(failure error: any Error, at path: HistoryPath) {
+    init(failure error: any Error, at path: HistoryPath, format: FormatVersion) {
         if let error = error as? ActorError, FailureRecord(describing: error).value != nil {
             self = .rejected(error)
         } else if let failure = error as? StepFailure {
-            self = .failed(StoredFailure(failure))
+            self = .failed(StoredFailure(failure, format: format))
         } else {
             let record = FailureRecord(describing: error)
             let failure = StepFailure(
                 step: "\(path)", type: record.type, message: String(record.message.prefix(4_096)),
                 attempts: 1,
                 timedOut: false, history: [], value: record.value ?? error.recordedCauses?.first)
-            self = .failed(StoredFailure(failure))
+            self = .failed(StoredFailure(failure, format: format))
         }
     }
 
@@ -146,7 +147,7 @@ private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codab
                 _ = try RecordedValue(encoding: end)
                 return end
             } catch  where !(error is RunClosed) {
-                let end = WorkEnd(failure: error, at: branch.path)
+                let end = WorkEnd(failure: error, at: branch.path, format: branch.driver.formatVersion)
                 throw BodyFailure(recorded: try RecordedValue(encoding: end), cause: error)
             }
         }
@@ -174,16 +175,22 @@ private struct StoredFailure: Codable {
     var history: [String]
     var errorType: String?
     var errorJSON: String?
+    /// If absent, the outcome is unknown exactly after a timeout.
     var isOutcomeUnknown: Bool?
 
-    init(_ failure: StepFailure) {
+    init(_ failure: StepFailure, format: FormatVersion) {
         step = failure.step
         type = failure.type
         message = failure.message
         attempts = failure.attempts
         timedOut = failure.timedOut
         history = failure.history
-        isOutcomeUnknown = failure.isOutcomeUnknown
+        // The deploy check of release 0.11 reports this member as unread. While a return to that release is
+        // possible, omit the member unless a possible effect would be forgotten.
+        let hasUnimpliedEffect: Bool = failure.isOutcomeUnknown && !failure.timedOut
+        if format.supports(.unknownOutcomes) || hasUnimpliedEffect {
+            isOutcomeUnknown = failure.isOutcomeUnknown
+        }
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }

@@ -72,6 +72,19 @@ struct ScopeResultTests {
         #expect(try shop.status() == "completed" && shop.paid() == 100 && services(shop) == ["wallet"])
     }
 
+    @Test("A deadline's stored failure has no member that release 0.11 would report as unread")
+    func storedFailureSuitsFormat() throws {
+        for format in [FormatVersion.v10, .current] {
+            let shop = try SagaShop(format: format) { workflow, _ in
+                try? await Self.run(.deadline, in: &workflow) { _ in throw Unretryable("declined") }
+                try await workflow.idle()
+            }
+            let history: String = try shop.entries().map(\.text).joined()
+            #expect(history.contains("timedOut"))
+            #expect(history.contains("isOutcomeUnknown") == (format == .current))
+        }
+    }
+
     @Test("W280: a stored failure without a mark is recognized until the run continues")
     func uncompensatedFailureIsRecognized() {
         func isRecognized(followedBy later: [([PathComponent], HistoryOperation)]) -> Bool {

@@ -17,12 +17,14 @@ final class WorkflowDriver: RunDriver {
     let audit: ReplayAudit?
     let input: [UInt8]?
     let runName: [UInt8]
+    let formatVersion: FormatVersion
 
     init(_ run: RunComponents, runName: [UInt8]) {
         self.run = run
         self.runName = runName
         execution = run.shared.core.execution
         input = run.state.input
+        formatVersion = run.host.formatVersion
         audit = run.host.settings.replayAudit == nil ? nil : ReplayAudit(run: run)
     }
 
