@@ -28,7 +28,6 @@ extension StepAttempt {
         package var measuredAt: ContinuousClock.Instant?
         /// Whether the step has no rollback, and is none.
         package var isPlainStep: Bool = false
-        package var isRollback: Bool = false
         package var isIrreversible: Bool = false
         /// Whether the attempt of an irreversible step must not perform its effect.
         package var onlyLooksUp: Bool = false
@@ -45,6 +44,8 @@ extension StepAttempt {
         /// The reason why a request was not sent. Whatever the code does, it leaves the step in doubt, or
         /// the rollback owed.
         package var refusal: Unretryable?
+        /// Whether a request was refused because the service may have forgotten its key.
+        package var hasExpiredKey: Bool = false
         /// Set if the attempt is in the `lookUp` of an irreversible step, or has ended there.
         package var lookUp: LookUp?
         /// Whether the attempt has timed out in `lookUp`, so that its effect must not begin.

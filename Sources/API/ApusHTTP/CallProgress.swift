@@ -59,10 +59,10 @@ struct CallProgress: Sendable {
     }
 
     /// Throws if the service may have forgotten the key of an earlier request. An irreversible step has its
-    /// own `keyLifetime`, and a rollback is retried until it succeeds.
+    /// own `keyLifetime`. The age of a rollback counts from its own first attempt.
     func checkKey(of call: HTTPCall) throws(Unretryable) {
         guard identifiesEffect, followsUnknownOutcome, !isExecuted, let attempt = StepAttempt.current,
-            !attempt.facts.isIrreversible, !attempt.facts.isRollback,
+            !attempt.facts.isIrreversible,
             attempt.stepAge > .seconds(Self.keyLifetimeHours * 3_600)
         else { return }
         let key: String = call[header: "Idempotency-Key"].map { "the key \($0)" } ?? "its key"
@@ -71,7 +71,10 @@ struct CallProgress: Sendable {
             \(call.method) \(call.redactedURL) may have been executed, and is not sent again, because the \
             service may forget \(key) after \(Self.keyLifetimeHours) hours
             """, isInDoubt: true)
-        attempt.updateRequests { $0.refusal = refusal }
+        attempt.updateRequests {
+            $0.refusal = refusal
+            $0.hasExpiredKey = true
+        }
         throw refusal
     }
 

@@ -49,6 +49,8 @@ extension FailureRecord {
 
     /// An operation waits for an operator, because it can neither be repeated nor be called failed.
     package static let inDoubt: String = "InDoubt"
+    /// A rollback has not sent its request again, because the service may have forgotten the key.
+    package static let expiredKey: String = "ExpiredKey"
     /// An operator has given the step new attempts.
     package static let recovered: String = "Recovered"
 

@@ -61,7 +61,7 @@ extension RollbackStatus {
             self = .retrying(at: lease.updatedAt, interruptions: interruptions + 1)
         case .failed(let failure, let timedOut): self = .failed(failure, timedOut: timedOut)
         case .completed(let value): self = .completed(value: value)
-        // No rollback is in doubt, because repeating it is always allowed.
+        // No rollback is in doubt, because an attempt with an expired key fails without sending it.
         case .inDoubt: self = .retrying(at: 0)
         case .uncommitted(let value, let failure): self = .uncommitted(value: value, failure)
         case .commitPending(let value, let reason):

@@ -33,15 +33,19 @@ extension WorkflowCore {
     }
 
     /// Changes the state of a compensation without affecting the replay, and returns the entry to store.
-    /// - Parameter note: An error or an operator's decision to add to the compensation's attempts.
+    /// - Parameters:
+    ///   - note: An error or an operator's decision to add to the compensation's attempts.
+    ///   - startsOver: Whether the age of the compensation's key counts from `time`.
     mutating func setRollback(
-        _ node: Node, to state: RollbackStatus, noting note: FailureRecord?, at time: UInt64
+        _ node: Node, to state: RollbackStatus, noting note: FailureRecord?, startsOver: Bool = false,
+        at time: UInt64
     ) -> HistoryEntry? {
         guard var entry = entry(at: node),
             case .rollback(_, let attempts, var log, let startedAt) = entry.operation
         else { return nil }
         if let note { log.append(AttemptRecord(startedAt: time, endedAt: time, failure: note.withoutValue)) }
-        entry.operation = .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
+        entry.operation = .rollback(
+            state, attempts: attempts, log: log, startedAt: startsOver ? time : startedAt)
         entry.recordedAt = time
         items[Int(node.index)].entry = entry
         indexRollback(entry, node.index)

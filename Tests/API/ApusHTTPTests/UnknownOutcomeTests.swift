@@ -18,6 +18,7 @@ private struct Transfer: DurableActor {
     var url: String = ""
     var isReversible: Bool = false
     var isIrreversible: Bool = false
+    var failsAfter: Duration?
     var body: Body = { _ in }
     var rollback: Body = { _ in }
 
@@ -35,11 +36,18 @@ private struct Transfer: DurableActor {
             try await workflow.step("pay", retry: retry) { [url, body] in try await body(url) }
             return
         }
-        try await workflow.reversible("pay", input: url, retry: retry) { [body] url, _ in
-            try await body(url)
-        } rollback: { [rollback] url, _ in
-            try await rollback(url)
+        do {
+            try await workflow.reversible("pay", input: url, retry: retry) { [body] url, _ in
+                try await body(url)
+            } rollback: { [rollback] url, _ in
+                try await rollback(url)
+            }
+        } catch is StepFailure where failsAfter != nil {
+            return
         }
+        guard let failsAfter else { return }
+        try await workflow.sleep("hold", for: failsAfter)
+        throw BankError()
     }
 }
 
@@ -74,7 +82,8 @@ struct UnknownOutcomeTests {
     /// Returns the run's status after `hours`, or `inDoubt`, and the requests that the bank has received.
     private func pay(
         _ statuses: [Int], hours: Int = 5, isReversible: Bool = false, isIrreversible: Bool = false,
-        body: @escaping Transfer.Body = post, rollback: @escaping Transfer.Body = { _ in },
+        failsAfter: Duration? = nil, body: @escaping Transfer.Body = post,
+        rollback: @escaping Transfer.Body = { _ in },
         then next: (TestNode<Transfers>) async throws -> Void = { _ in }
     ) async throws -> (status: String, requests: [StubRequest]) {
         let bank = Bank(statuses)
@@ -83,7 +92,8 @@ struct UnknownOutcomeTests {
             try await bank.respond(to: $1)
         } _: { server in
             let transfer = Transfer(
-                url: server.url, isReversible: isReversible, isIrreversible: isIrreversible, body: body,
+                url: server.url, isReversible: isReversible, isIrreversible: isIrreversible,
+                failsAfter: failsAfter, body: body,
                 rollback: rollback)
             let node = try await TestNode(Transfers(transfer: transfer), timeout: .seconds(120))
             try await node.client.transfer("a").create()
@@ -227,6 +237,42 @@ struct UnknownOutcomeTests {
         #expect(status == expected)
         #expect((24...25).contains(requests.count { $0.target == "/pay" }))
         #expect(requests.contains { $0.target == "/refund" } == (expected == "failed"))
+    }
+
+    /// Wraps the client's errors, and spaces the attempts seven hours apart.
+    private static let refund: Transfer.Body = { url in
+        do { try await HTTP.post(url + "/refund") } catch { throw RetryAfter(.hours(7)) }
+    }
+
+    @Test(
+        "A rollback sends an expired key only if --repeat names it, and can be completed instead",
+        arguments: [nil, "*", "pay", "pay/#0", "complete"], [false, true])
+    func rollbackKeepsExpiredKey(choice: String?, isDeferred: Bool) async throws {
+        // The rollback of a failed step is deferred, and that of a whole run is not.
+        let (status, requests) = try await pay(
+            [503, 503, 503, 503, 201], hours: isDeferred ? 23 : 71, isReversible: true,
+            failsAfter: .hours(48),
+            body: { _ in if isDeferred { throw Unretryable("declined") } }, rollback: Self.refund,
+            then: { node in
+                node.crash()
+                try await node.advance(by: .hours(6))
+                var steering = Steering(.recover)
+                steering.repeats = choice.map { [$0] } ?? []
+                if choice == "complete" { steering = .completeStep("pay/#0") }
+                try await node.client.transfer("a").steer(steering)
+                try await node.advance(by: .minutes(5))
+            })
+        #expect(requests.count == (choice == "pay/#0" ? 5 : 4))
+        let rolledBack: String = choice == "pay/#0" || choice == "complete" ? "failed" : "rollingBack"
+        #expect(status == (isDeferred ? "completed" : rolledBack))
+    }
+
+    @Test("A deferred rollback that was never executed is sent after 24 hours")
+    func rejectedRollbackIsRetried() async throws {
+        let (_, requests) = try await pay(
+            Array(repeating: 429, count: 20) + [201], hours: 150, isReversible: true,
+            body: { _ in throw Unretryable("declined") }, rollback: Self.refund)
+        #expect(requests.count == 21)
     }
 
     @Test("A request that was never executed is sent after 24 hours")

@@ -68,7 +68,7 @@ extension ListOwedRollbacks: ActorReader {
                     if record.status == .paused {
                         failure.message += ", but resume the run to finish the rollback"
                     }
-                } else {
+                } else if failure.type != FailureRecord.expiredKey {
                     failure.message +=
                         "; the rollback is being retried, so pause the run before you finish it by hand"
                     let isOfMessage: Bool =
@@ -82,7 +82,9 @@ extension ListOwedRollbacks: ActorReader {
                     }
                 }
                 document.error = failure.document()
-            } else if rollbacks.node(of: owed.work.rollback).map(rollbacks.isDeferred) == true {
+            } else if !document.hasExpiredKey,
+                rollbacks.node(of: owed.work.rollback).map(rollbacks.isDeferred) == true
+            {
                 document.isDeferred = true
                 // A run that has ended continues these retries, and cannot be paused.
                 document.error.message += """

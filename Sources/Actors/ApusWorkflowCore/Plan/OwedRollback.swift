@@ -14,6 +14,13 @@ package struct RollbackReference: Hashable, Sendable {
     /// The path of the rollback's own entry, which `complete` and `fail` accept.
     package var path: HistoryPath { HistoryPath(operation.components + [WorkflowCore.rollbackComponent]) }
 
+    /// Whether `names` has the rollback's path, or the end of that path, such as `charge/#0`. Neither `*` nor
+    /// the operation's name counts, because an operator passes those to repeat the operation itself.
+    package func isNamed(in names: [String]) -> Bool {
+        let ending = HistoryPath(Array(path.components.suffix(2)))
+        return names.contains(path.description) || names.contains(ending.description)
+    }
+
     /// Whether this stands for the rollbacks that a loop has pruned.
     package var isPruned: Bool { operation.components.last == PrunedRollbacks.component }
 }

@@ -43,6 +43,16 @@ package struct Rollbacks {
         }
     }
 
+    /// The unfinished rollbacks whose last attempt did not send its request, because its key had expired.
+    package var withExpiredKey: [Node] {
+        nodes { $0.isPending || $0.isOwed }.filter { node in
+            guard case .rollback(_, _, let log, _)? = history.recordedOperation(at: node) else {
+                return false
+            }
+            return log.lastError?.type == FailureRecord.expiredKey && canReplay(node)
+        }
+    }
+
     /// Whether a rollback of the whole run, and not only of a part of it, has had an attempt.
     package var haveBegunForRun: Bool {
         all.contains { hasBeenAttempted($0) && !history.isCaught($0.index, besides: []) }

@@ -20,7 +20,8 @@ struct RunPlanner {
             var plan = end(rollback: false)
             plan.messages = fates.atDeletion()
             return plan
-        case .recover(let person, let names): return repeatDoubts(named: names) ?? recover(by: person)
+        case .recover(let person, let names):
+            return repeatDoubts(named: names) ?? recover(by: person, repeating: names)
         case .destroy(let operation): return destroy(by: operation)
         case .settle(let name, let fails):
             return SettlementPlanner(run: run).plan(settling: name, fails: fails)
@@ -132,8 +133,10 @@ struct RunPlanner {
         return plan.repeatedDoubts.isEmpty ? nil : plan
     }
 
-    private func recover(by person: String) -> RunPlan {
+    private func recover(by person: String, repeating names: [String]) -> RunPlan {
         var plan = RunPlan(awaited: rollbacks.failed.filter(rollbacks.canReplay).map(rollbacks.reference))
+        let blocked: [Node] = rollbacks.withExpiredKey.filter(rollbacks.isPending)
+        plan.awaited += blocked.map(rollbacks.reference).filter { $0.isNamed(in: names) }
         plan.owed = run.allOwed.map(\.rollback).filter { !rollbacks.canRetry($0) }
         if run.record.status == .stalled {
             let author: String = person.isEmpty ? "an operator" : person

@@ -16,11 +16,12 @@ extension RunCore {
     }
 
     /// Records the failed attempt of a rollback that is deferred instead of retried. Call `endDeferred` next.
+    /// - Parameter isOutcomeUnknown: Nil if the format cannot store it.
     package mutating func failBeforeDeferral(
-        _ ticket: Ticket, with failure: FailureRecord, at time: Timestamp
+        _ ticket: Ticket, with failure: FailureRecord, isOutcomeUnknown: Bool?, at time: Timestamp
     ) {
         endAttempt(ticket)
-        steps[ticket]?.recordFailure(failure, at: time)
+        steps[ticket]?.recordFailure(failure, isOutcomeUnknown: isOutcomeUnknown, at: time)
     }
 
     /// Ends the step of a rollback as deferred, and returns the entry to store.

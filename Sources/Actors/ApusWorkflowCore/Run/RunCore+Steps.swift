@@ -163,10 +163,19 @@ extension RunCore {
             // The attempt was too young to be recorded, and began after the preceding operation of its
             // branch.
             step.startedAt = history.replayTime(in: history.branch(of: step.scope))
+            if step.isRollback { step.startedAt = max(step.startedAt, dueTime(ofRollback: step.node)) }
         }
         step.attemptStartedAt = time.rawValue
         step.recordFailure(Self.crashFailure(during: step.attempts), at: time)
         steps[ticket] = step
+    }
+
+    /// Returns a time before which a rollback had no attempt. A command can start it days after its step.
+    private func dueTime(ofRollback node: Node) -> UInt64 {
+        guard let entry = history.entry(at: node) else { return 0 }
+        guard entry.operation == .unstartedRollback else { return entry.recordedAt }
+        let command: CommandRecord? = record.recentCommands.first { $0.command == record.failure?.type }
+        return command?.time ?? 0
     }
 
     /// After too many consecutive crashes, records them and returns `.quarantine`. Returns nil if the step
@@ -319,12 +328,8 @@ extension RunCore {
         chance: () -> Double, at time: Timestamp
     ) -> StepDecision? {
         endAttempt(ticket)
-        let wasUnknown: Bool = steps[ticket]?.log.hasUnknownOutcome == true
-        steps[ticket]?.recordFailure(failure, traceback: traceback, at: time)
-        if let isOutcomeUnknown {
-            steps[ticket]?.log.setUnknownOutcome(
-                wasUnknown || isOutcomeUnknown || failure.leavesOutcomeUnknown)
-        }
+        steps[ticket]?.recordFailure(
+            failure, traceback: traceback, isOutcomeUnknown: isOutcomeUnknown, at: time)
         guard let step = steps[ticket] else { return nil }
         let isRetryable = !isFinal && (!isTimeout || step.retry.retryOnTimeout)
         guard isRetryable, !step.isExhausted else {

@@ -146,7 +146,10 @@ package struct StepProgress: Hashable, Sendable {
     }
 
     /// Adds the latest attempt to the log, as a failure that occurred at `time`.
-    mutating func recordFailure(_ failure: FailureRecord, traceback: String? = nil, at time: Timestamp) {
+    mutating func recordFailure(
+        _ failure: FailureRecord, traceback: String? = nil, isOutcomeUnknown: Bool? = nil, at time: Timestamp
+    ) {
+        let wasUnknown: Bool = log.hasUnknownOutcome
         var attempt = AttemptRecord(
             startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue)
         if let origin = log.origin, let worker = origin.worker {
@@ -155,6 +158,8 @@ package struct StepProgress: Hashable, Sendable {
                 checkpointHash: log.checkpoint.map { XXH64.hash($0) })
         }
         log.append(attempt)
+        guard let isOutcomeUnknown else { return }
+        log.setUnknownOutcome(wasUnknown || isOutcomeUnknown || failure.leavesOutcomeUnknown)
     }
 }
 

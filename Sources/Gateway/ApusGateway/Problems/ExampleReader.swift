@@ -115,8 +115,12 @@ struct ExampleReader {
             example.message = "the rollback of \"\(rollback.operation)\" was \(rollback.error.message)"
             return
         }
-        example.subject = .rollback(
-            rollback.id, operation: rollback.operation, canRetry: rollback.canRetry == true)
+        let canRetry: Bool = rollback.canRetry == true
+        if rollback.hasExpiredKey, canRetry {
+            example.subject = .expiredRollback(operation: rollback.operation)
+        } else {
+            example.subject = .rollback(rollback.id, operation: rollback.operation, canRetry: canRetry)
+        }
         example.message = "the rollback of \"\(rollback.operation)\" failed: \(rollback.error.message)"
     }
 

@@ -27,6 +27,8 @@ package struct ListOwedRollbacks: ReadOperation {
         package var isDeferred: Bool?
         /// Whether an operator has completed the rollback, whose commit waits until the run is resumed.
         package var isReversedByHand: Bool { error.type == "ReversedByHand" }
+        /// Whether the rollback sends its request again only if `recover --repeat` names it.
+        package var hasExpiredKey: Bool { error.type == "ExpiredKey" }
         package init() {}
     }
 

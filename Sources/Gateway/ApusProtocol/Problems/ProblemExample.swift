@@ -12,6 +12,8 @@ package struct ProblemExample: Sendable {
         case fullQueue(String)
         case deadLetter(UInt64, queue: String)
         case rollback(UInt64, operation: String, canRetry: Bool)
+        /// A rollback that may have been executed, and whose idempotency key has expired.
+        case expiredRollback(operation: String)
         /// A rollback that an operator has completed while the run is paused.
         case completedRollback
     }
@@ -246,8 +248,20 @@ package struct ProblemExample: Sendable {
             let settle: Remedy = Self.settlement(
                 ofRollback: id, of: operation, canRetry: canRetry, at: address)
             return canRetry ? [retry, settle] : [settle]
+        case .expiredRollback(let operation): return Self.decisions(onRollbackOf: operation, at: address)
         case .completedRollback: return [Self.resumption(at: address)]
         }
+    }
+
+    /// Returns the commands that settle a rollback with an expired key, and that send it again.
+    package static func decisions(onRollbackOf operation: String, at address: ActorAddress) -> [Remedy] {
+        let path: String = "\(operation)/#0"
+        return [
+            remedy(
+                "If the service has executed the rollback, record that", "runs complete", ["--step": path],
+                at: address),
+            remedy("If it has not, send the rollback again", "runs recover", ["--repeat": path], at: address),
+        ]
     }
 
     /// Returns the command that finishes a rollback which an operator has completed in a paused run.

@@ -121,6 +121,8 @@ extension ListOwedRollbacks.Rollback {
             "retry": canRetry == true
                 ? "possible until a restart or a rewind discards the operation"
                 : "impossible, because a replay cannot reach the operation",
+            "resend": hasExpiredKey && canRetry == true
+                ? ProblemExample.decisions(onRollbackOf: operation, at: address).last?.command : nil,
             "by hand": settlement(at: address).purpose, "settle": settlement(at: address).command,
         ]
         let details: [String] = facts.compactMap { title, value in

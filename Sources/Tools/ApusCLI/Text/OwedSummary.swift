@@ -6,11 +6,14 @@ struct OwedSummary {
     private var retryableCount: Int = 0
     private var reversedCount: Int = 0
     private var deferredCount: Int = 0
+    private var expiredCount: Int = 0
 
     mutating func add(_ rollback: ListOwedRollbacks.Rollback) {
         count += 1
         if rollback.isReversedByHand {
             reversedCount += 1
+        } else if rollback.hasExpiredKey, rollback.canRetry == true {
+            expiredCount += 1
         } else if rollback.isDeferred == true {
             deferredCount += 1
         } else if rollback.canRetry == true {
@@ -33,6 +36,9 @@ struct OwedSummary {
             return "already reversed by hand, so only run each `settle` command"
         }
         let retry: String = retryableCount > 0 ? "retry \(retryableCount) with `apus runs recover`, or " : ""
-        return "read each error, then \(retry)finish by hand and run its `settle` command"
+        let resend: String =
+            expiredCount > 0
+            ? "send \(expiredCount) again with `--repeat` if the service lacks them, or " : ""
+        return "read each error, then \(retry)\(resend)finish by hand and run its `settle` command"
     }
 }

@@ -60,7 +60,7 @@ struct RecoveryCommands {
         if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, hazards) }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
-        let detail: String = clauses.joined(separator: "; ") + PlanText(plan).recoveryConsequences
+        let detail: String = clauses.joined(separator: "; ") + consequences(of: plan)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, hazards: hazards, check: check) }
@@ -68,7 +68,9 @@ struct RecoveryCommands {
         let failures: RunChange = plan.recovery == nil ? RunChange() : reset.failLeftoverRequests()
         var operations: [TurnOperation] = try plan.recovery.map(apply) ?? []
         operations += allowChangedCalls(of: plan.awaited)
+        let repeated: [WorkflowCore.Node] = repeatedRollbacks
         if !plan.awaited.isEmpty { retry(plan.awaited) }
+        renewKeys(of: repeated)
         if acceptsInputs { shared.core.acceptRecordedInputs() }
         resume(request.recordCommand(detail) + failures + RunChange(operations: operations))
         return .recorded
@@ -116,8 +118,11 @@ struct RecoveryCommands {
     private func retryDeferredRollbacks(_ plan: RunPlan, _ hazards: Hazards) -> RunCommandResult {
         let detail: String =
             "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
-            + "background" + PlanText(plan).recoveryConsequences
+            + "background" + consequences(of: plan)
         if isPreview { return hazards.preview(detail, PlanText(plan).totals) }
+        let repeated: [WorkflowCore.Node] = repeatedRollbacks
+        run.deferredRetries.cancelAttempt(among: repeated)
+        renewKeys(of: repeated)
         run.deferrals.retryNow()
         host.record(request.recordCommand(detail))
         return .recorded
@@ -128,6 +133,10 @@ struct RecoveryCommands {
         let owed: [OwedWork] = try run.ledger.items.work()
         let isRetrying: Bool = owed.compactMap { rollbacks.node(of: $0.rollback) }.contains(
             where: rollbacks.isPending)
+        let expired: [WorkflowCore.Node] = rollbacks.withExpiredKey
+        if !expired.isEmpty, rollbacks.begun.allSatisfy(expired.contains) {
+            return .unchanged(detail: "nothing can be retried" + consequences(of: plan))
+        }
         if isRetrying { return try commands.retryNow() }
         if let result = try commands.retryChildRollbacks() { return result }
         guard plan.owed.isEmpty else {
@@ -185,7 +194,30 @@ struct RecoveryCommands {
         return reset.apply(extended)
     }
 
+    // MARK: Expired keys
+
+    /// The rollbacks whose expired keys the request sends again.
+    private var repeatedRollbacks: [WorkflowCore.Node] {
+        rollbacks.withExpiredKey.filter { rollbacks.reference(to: $0).isNamed(in: request.steering.repeats) }
+    }
+
+    private func renewKeys(of nodes: [WorkflowCore.Node]) {
+        run.ledger.renewKeys(of: nodes, noting: request.steering.describe("repeated").prefix(bytes: 1_024))
+    }
+
     // MARK: Describing the outcome
+
+    private func consequences(of plan: RunPlan) -> String {
+        let expired: [RollbackReference] = rollbacks.withExpiredKey.map(rollbacks.reference)
+        let names: [String] = request.steering.repeats
+        let repeated: String? = PlanText.clause(
+            "these rollbacks \(will) send an expired key again, and may take effect twice",
+            expired.filter { $0.isNamed(in: names) }.map(\.path))
+        let withheld: String? = PlanText.clause(
+            "these rollbacks do not send their expired key unless --repeat names them",
+            expired.filter { !$0.isNamed(in: names) }.map(\.path))
+        return PlanText.joined([repeated, withheld]) + PlanText(plan).recoveryConsequences
+    }
 
     private func describeRetry(of failed: [RollbackReference]) -> String {
         let inputs: String = acceptsInputs ? " with the recorded inputs" : ""

@@ -150,6 +150,18 @@ struct RollbackLedger {
         if owes(node) { owe([node], because: note) }
     }
 
+    /// Records that an operator lets rollbacks send their expired keys again.
+    func renewKeys(of nodes: [Node], noting decision: String) {
+        let note = FailureRecord(type: FailureRecord.recovered, message: decision)
+        for node in nodes {
+            guard let entry = shared.core.renewKey(ofRollback: node, noting: note, at: host.now) else {
+                continue
+            }
+            host.addToCommit([TurnOperation(entry)])
+            owe([node], because: note)
+        }
+    }
+
     /// Whether an earlier execution of an operation is owed. Only `--abandon` repeats such an operation.
     func owesRollback(of operation: HistoryPath) -> Bool {
         guard shared.core.record.owedRollbackCount > 0 else { return false }

@@ -103,7 +103,6 @@ final class StepExecution: @unchecked Sendable {
         attempt.control = self
         attempt.timeout = request.timeout
         attempt.facts.isPlainStep = request.isPlain
-        attempt.facts.isRollback = request.isRollback
         attempt.facts.isIrreversible = request.isIrreversible
         attempt.facts.measuredAt = .now
         let start = Timestamp(rawValue: shared.core.steps[ticket]?.startedAt ?? 0)

@@ -32,6 +32,10 @@ struct StepFailures {
             StepDoubts(context: context).begin(step, because: failure.message)
             return
         }
+        if requests.hasExpiredKey, let refusal = requests.refusal {
+            attemptFailed(step, with: expiredKeyFailure(of: step, refusal), isFinal: true)
+            return
+        }
         let advice = (error as? any RetryAdvising).map { error in
             host.runUserCode(.value) { error.retryAdvice }
         }
@@ -59,6 +63,16 @@ struct StepFailures {
             step, with: failure, isFinal: isFinal, after: advice?.delay, isOutcomeUnknown: isUnknown)
     }
 
+    /// The error of a rollback whose attempts send nothing under its key until an operator decides.
+    private func expiredKeyFailure(of step: StepExecution, _ refusal: Unretryable) -> FailureRecord {
+        let path: HistoryPath = recorder.path(of: step.node)
+        let message: String = """
+            \(refusal.description); if the service has executed the rollback, use `runs complete` with \
+            --step "\(path)", and otherwise `runs recover` with --repeat "\(path)"
+            """
+        return FailureRecord(type: FailureRecord.expiredKey, message: message)
+    }
+
     /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
     /// the policy's delay, and also pauses the step's limit. The failure of a lookup is always retried.
     func attemptFailed(
@@ -69,10 +83,12 @@ struct StepFailures {
         host.report(.attemptFailed)
         permits.release(step, pause: delay)
         emitter.end(step, .failed)
+        let isUnknown: Bool? = host.formatVersion.supports(.unknownOutcomes) ? isOutcomeUnknown : nil
         if step.request.isRollback, let progress = shared.core.steps[step.ticket],
             deferrals.defers(progress, advisedDelay: delay)
         {
-            shared.core.failBeforeDeferral(step.ticket, with: failure, at: host.now)
+            shared.core.failBeforeDeferral(
+                step.ticket, with: failure, isOutcomeUnknown: isUnknown, at: host.now)
             deferRollback(step, after: failure, advisedDelay: delay)
             return
         }
@@ -89,9 +105,7 @@ struct StepFailures {
         }
         let decision = shared.core.fail(
             step.ticket, with: failure, isTimeout: isTimeout && !isOfLookUp, isFinal: isFinal, after: delay,
-            traceback: traceback,
-            isOutcomeUnknown: host.formatVersion.supports(.unknownOutcomes) ? isOutcomeUnknown : nil,
-            chance: host.random, at: host.now)
+            traceback: traceback, isOutcomeUnknown: isUnknown, chance: host.random, at: host.now)
         if let decision { steps.perform(decision, of: step) }
     }
 
