@@ -1,6 +1,7 @@
 import ApusClient
 import ApusHTTP
 import ApusTesting
+import Synchronization
 import Testing
 
 @testable import ApusAgents
@@ -13,7 +14,13 @@ extension PromptOrigin {
 struct PromptOriginTests {
     private func start(calling calls: ScriptedModel.Reply = .call("step")) async throws -> TestNode<Shop> {
         func model(_ calls: ScriptedModel.Reply) -> ScriptedModel {
-            ScriptedModel { $0.messages.last?.toolResults.first.map { .text($0.content) } ?? calls }
+            let reported = Mutex<Set<String>>([])
+            // A regenerated answer keeps its tool results, so call again after a result that was reported.
+            return ScriptedModel { request in
+                guard let result = request.messages.last?.toolResults.first?.content else { return calls }
+                let isNew: Bool = reported.withLock { $0.insert(result).inserted }
+                return isNew ? .text(result) : calls
+            }
         }
         let step = Tool<Support>.step("step", "") { (_: NoInput, origin) in origin.summary }
         return try await TestNode(model: model(calls)) {

@@ -25,7 +25,7 @@ extension Turn where Definition: ChatAgent {
         try submit(prompt, origin: PromptOrigin(caller: caller, metadata: prompt.metadata))
     }
 
-    /// - Parameter reusesID: Whether this is an edit or a regeneration, even if it has no `replacing`.
+    /// - Parameter reusesID: Whether this is a regeneration, which has just deleted the prompt's exchange.
     @discardableResult
     mutating func submit(_ prompt: Prompt, origin: PromptOrigin, reusesID: Bool = false) throws -> String {
         try Definition.checkPrompt(from: caller)

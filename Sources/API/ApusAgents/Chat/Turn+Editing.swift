@@ -13,7 +13,8 @@ extension Turn where Definition: ChatAgent {
 
     /// Answers a prompt again, and deletes all later exchanges.
     ///
-    /// A failed answer continues after its last tool results, so those tools do not run again.
+    /// The new answer continues after the last tool results, so a repeated request does not repeat those
+    /// calls. An answer that is running a tool is not replaced.
     /// In a turn without a caller, such as a turn of the run, the prompt keeps its ``PromptOrigin``.
     /// - Throws: The `ActorError` `unknown_message`.
     public mutating func regenerateAnswer(id: String) throws {
@@ -24,7 +25,16 @@ extension Turn where Definition: ChatAgent {
 
     /// Answers a prompt again. If `origin` has no metadata, the prompt keeps its metadata.
     mutating func regenerateAnswer(id: String, origin: PromptOrigin) throws {
+        try Definition.checkPrompt(from: caller)
         let old = try exchange(id)
+        if try isRunningTool(old) {
+            // A stop would discard the call's result, and the model could then repeat its effect.
+            try deleteExchanges((old.number + 1)...Int.max)
+            broadcast(\.chat.prompted, old.id)
+            return
+        }
+        // Stop first, so that every copied call has a result.
+        try stopStoredAnswers(id: old.id)
         let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
         let withheld = try WithheldErrors(db: db).texts(where: "exchange = \(old.number)")
         try deleteExchanges(old.number...Int.max)
@@ -37,7 +47,7 @@ extension Turn where Definition: ChatAgent {
             guard message.key == old.step else { return true }
             return !message.calls.isEmpty && old.finishReason == nil
         }
-        guard old.status == .failed, let last = kept.last?.key.position else { return }
+        guard let last = kept.last?.key.position else { return }
         let new = try exchange(old.id)
         for stored in kept {
             try insert(
@@ -59,6 +69,13 @@ extension Turn where Definition: ChatAgent {
             "UPDATE agent_exchanges SET position = \(last + 1) WHERE number = \(new.number)")
         finish(new.step.stream)
         open(MessageKey(exchange: new.number, position: last + 1).stream)
+    }
+
+    private func isRunningTool(_ row: ExchangeRow) throws -> Bool {
+        guard row.status == .running, let step = try Transcript(db: db).message(row.step) else {
+            return false
+        }
+        return step.calls.contains { $0.row.state == .running }
     }
 
     /// Deletes the exchange `id` and all later exchanges to make room for an edited prompt. Does nothing if

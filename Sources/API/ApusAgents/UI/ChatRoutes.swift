@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import Foundation
 import HTTPTypes
 
 extension ActionContext where Definition: ChatAgent {
@@ -50,14 +51,15 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     }
 
     private func submit(
-        _ prompt: Prompt, _ files: [ChatRequest.Part], regenerates: Bool
+        _ prompt: Prompt, _ parts: [ChatRequest.Part], regenerates: Bool
     ) async throws -> ActorHTTPResponse {
+        let files: [ChatRequest.Part] = try await reusingStoredFiles(in: parts, of: prompt)
         let origin = ClientFields(body: request.body).origin(caller: reader.context.caller)
         let id: String = try await reader.context.turn { turn in
             if !origin.omittedFields.isEmpty {
                 turn.audit("omit oversized prompt fields \(origin.omittedFields)", by: origin.caller?.name)
             }
-            let reusesID: Bool = regenerates || prompt.replacing != nil
+            let replacesAnswer: Bool = regenerates || prompt.replacing != nil
             var prompt = prompt
             try AgentSchema.chat.create(in: turn.db)
             let transcript = Transcript(db: turn.db)
@@ -71,7 +73,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             if let known {
                 // Treat an unchanged edit as a regeneration, because `useChat` has dropped the later
                 // messages.
-                if reusesID, stored?.text == prompt.content, stored?.files == prompt.files {
+                if replacesAnswer, stored?.text == prompt.content, stored?.files == prompt.files {
                     try turn.regenerateAnswer(id: known.id, origin: origin)
                     return try overtake(known.id, prompt, in: &turn)
                 }
@@ -79,10 +81,35 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             } else {
                 prompt.replacing = nil
             }
-            let id = try turn.submit(prompt, origin: origin, reusesID: reusesID)
+            let id = try turn.submit(prompt, origin: origin)
             return try overtake(id, prompt, in: &turn)
         }
         return stream(try await reader.exchange(id: id))
+    }
+
+    /// Replaces the data URLs of an edit with the stored prompt's files if their content is equal. Otherwise
+    /// a repeated edit would have new blobs, and count as another edit.
+    private func reusingStoredFiles(
+        in parts: [ChatRequest.Part], of prompt: Prompt
+    ) async throws -> [ChatRequest.Part] {
+        guard !parts.isEmpty, let id = prompt.replacing,
+            let row = try await reader.exchanges(ExchangeRow.query(where: "id = \(id)")).first
+        else { return parts }
+        let query: SQL = MessageRow.query(where: StoredMessage.condition(for: .start(of: row.number)))
+        guard let stored = try await reader.context.db.first(MessageRow.self, query) else { return parts }
+        var reused: [ChatRequest.Part] = parts
+        for (index, blob) in zip(parts.indices, ChatMessage(role: .user, parts: stored.parts).files) {
+            let part: ChatRequest.Part = parts[index]
+            guard let url = part.url, url.hasPrefix("data:"), part.filename == blob.name,
+                part.mediaType == nil || part.mediaType == blob.contentType
+            else { continue }
+            // An edit can replace a file that was deleted.
+            guard let bytes = try? await reader.context.blobs.bytes(of: blob) else { continue }
+            if url.hasSuffix(";base64," + Data(bytes).base64EncodedString()) {
+                reused[index].url = "blobs/\(blob.id)"
+            }
+        }
+        return reused
     }
 
     /// Lets a prompt overtake earlier answers that wait for approval, unless the request chose a policy.
