@@ -75,7 +75,7 @@ struct PendingToolCheckTests {
         #expect(!removal.contains("stalls"), "\(removal)")
     }
 
-    @Test("The rollbacks of a running call become owed when its tool is removed")
+    @Test("The rollbacks of a running call become owed, without a retry, when its tool is removed")
     func removedToolOwesRollbacks() async throws {
         let node = try await TestNode(Office<Order>(), timeout: .seconds(60))
         try await node.client.clerk("a").create()
@@ -91,6 +91,7 @@ struct PendingToolCheckTests {
         }
         let owed = try PayloadCoding.decode(ListOwedRollbacks.Output.self, from: list.bytes)
         #expect(owed.rollbacks.count == 2, "\(list.text)")
+        #expect(owed.rollbacks.allSatisfy { $0.canRetry != true }, "\(list.text)")
     }
 
     @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")

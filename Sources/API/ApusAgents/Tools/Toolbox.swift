@@ -240,6 +240,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 in: workflow, because: "the tool \"\(site.call.name)\" was changed or removed")
         }
         try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
+        // `Rollbacks.canReplay` recognizes this name, so that no command offers to retry skipped rollbacks.
         try await workflow.turn("tool-changed") { turn in
             _ = try site.store(&turn, .toolChanged)
             if let key = site.key { try turn.releaseGrants(of: key) }

@@ -213,7 +213,7 @@ package struct Rollbacks {
 
     /// Whether a replay can reach a rollback. It needs the initial state of each enclosing iteration.
     package func canReplay(_ node: Node) -> Bool {
-        if isPruned(node) { return false }
+        if isPruned(node) || isInAbandonedToolCall(node) { return false }
         return history.finishedIterations(around: node).allSatisfy { iteration in
             let item = history.items[Int(iteration.index)]
             if item.entry != nil || item.component == .iteration(0) { return true }
@@ -221,6 +221,18 @@ package struct Rollbacks {
                 return false
             }
             return state.isEmpty
+        }
+    }
+
+    /// Whether a rollback belongs to a call whose tool was changed or removed. After an agent has recorded
+    /// the turn `tool-changed`, every replay skips the call's work, even if the tool has returned.
+    private func isInAbandonedToolCall(_ node: Node) -> Bool {
+        let scopes: [Node] = history.ancestors(of: node)
+        return zip(scopes, scopes.dropFirst()).contains { work, call in
+            guard let marker = history.node(named: "tool-changed", in: call),
+                history.recordedOperation(at: marker)?.kind == .turn
+            else { return false }
+            return ["call", "tool", "tool-or-stop"].contains { history.node(named: $0, in: call) == work }
         }
     }
 
