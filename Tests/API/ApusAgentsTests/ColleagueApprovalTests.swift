@@ -121,6 +121,25 @@ struct ColleagueApprovalTests {
         #expect(try await node.client.inbox("sales").requests().count == 1)
     }
 
+    @Test("The author of a prompt cannot approve after a colleague's retry")
+    func retryKeepsAsker() async throws {
+        let model = ScriptedModel { $0.messages.count == 1 ? .call("buy", ["cents": 9]) : .text("Done.") }
+        model.fail(with: ModelError(.quotaExceeded, "no credit", status: 402))
+        var office = Office()
+        office.assistant.model = model
+        let node = try await TestNode(office, timeout: .seconds(60))
+        let ada = try await node.user("ada", claims: Self.manager)
+        let max = try await node.user("max", claims: Self.manager)
+        let id = try await ada.client.assistant("sales", "ada").prompt("Buy")
+        try await node.settle()
+        try await max.client.assistant("sales", "ada").regenerateAnswer(id)
+        try await node.settle()
+        let request = try #require(try await node.client.inbox("sales").requests().first)
+        #expect(request.use.askedBy == "jwt:ada")
+        #expect(try await !isAccepted(request, by: ada))
+        #expect(try await isAccepted(request, by: max))
+    }
+
     @Test("A manager is notified once and approves, and the asker cannot")
     func managerApproves() async throws { try await askAndApprove(delegates: false) }
 

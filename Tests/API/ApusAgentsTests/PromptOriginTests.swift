@@ -81,8 +81,11 @@ struct PromptOriginTests {
         let repeated = try await node.exchange("m")
         #expect(repeated.number == 3)
         #expect(repeated.askedBy == "jwt:ada")
+        let callers: String = "SELECT id FROM agent_exchanges WHERE json_extract(origin, '$.caller') NOTNULL"
+        #expect(try await node.chat.column(callers) == ["m"])
         try await node.chat.regenerateAnswer("m")
-        #expect(try await node.exchange("m").askedBy == nil)
+        #expect(try await node.exchange("m").askedBy == "jwt:ada")
+        #expect(try await node.chat.column(callers) == [])
     }
 
     @Test("Only tools receive the extra fields of useChat, and oversized fields are omitted and named")

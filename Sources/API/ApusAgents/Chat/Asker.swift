@@ -11,12 +11,12 @@ struct Asker: Codable, Sendable {
     let name: String?
     let chatKey: ActorKey
 
-    /// A client who submits or regenerates a prompt is its asker, even in a sub-agent.
+    /// A client who submits a prompt is its asker, even in a sub-agent. A regeneration keeps the asker.
     private init(of row: ExchangeRow?, delegated: Asker?, in key: ActorKey) {
-        if let delegated, row?.origin?.caller == nil {
+        if let delegated, row?.origin?.askedBy == nil {
             self = delegated
         } else {
-            name = row?.origin?.caller?.name
+            name = row?.origin?.askedBy
             chatKey = key
         }
     }

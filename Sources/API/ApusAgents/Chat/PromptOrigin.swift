@@ -20,6 +20,23 @@ public struct PromptOrigin: Hashable, Sendable {
     /// The names of up to 32 fields of a `useChat` request that were omitted because they exceed the limits.
     /// A field of the metadata has the prefix `metadata.`, and `*` means all fields.
     public let omittedFields: [String]
+    /// The prompt's author, if another caller has regenerated its answer.
+    private var author: Author?
+
+    private struct Author: Hashable, Codable, Sendable {
+        /// Nil if the author was anonymous, a run or another actor.
+        var name: String?
+    }
+
+    /// The name of the caller who submitted the prompt. Approval rules receive it, whereas tools act as
+    /// `caller`.
+    var askedBy: String? {
+        get {
+            guard let author else { return caller?.name }
+            return author.name
+        }
+        set { author = newValue == caller?.name ? nil : Author(name: newValue) }
+    }
 
     /// Creates an origin, for example to test a tool.
     public init(
@@ -49,6 +66,7 @@ extension PromptOrigin: Codable {
         var metadata: PromptMetadata?
         var extraFields: PromptMetadata?
         var omittedFields: [String]?
+        var author: Author?
     }
 
     public init(from decoder: any Decoder) throws {
@@ -56,12 +74,13 @@ extension PromptOrigin: Codable {
         self.init(
             caller: try stored.caller.map { try RequestContext.decode(Array($0)) }, metadata: stored.metadata,
             extraFields: stored.extraFields, omittedFields: stored.omittedFields ?? [])
+        author = stored.author
     }
 
     public func encode(to encoder: any Encoder) throws {
         try Stored(
             caller: caller.map { Data($0.encoded()) }, metadata: metadata, extraFields: extraFields,
-            omittedFields: omittedFields.isEmpty ? nil : omittedFields
+            omittedFields: omittedFields.isEmpty ? nil : omittedFields, author: author
         ).encode(to: encoder)
     }
 }

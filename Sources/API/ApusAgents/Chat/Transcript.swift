@@ -120,7 +120,7 @@ extension Exchange {
             number: row.number, prompt: messages.first?.message.text ?? "", steps: steps,
             answer: row.answer(responses: responses, usage: usage), files: files.isEmpty ? nil : files,
             createdAt: row.createdAt.replacing(" ", with: "T") + "Z", finishedAt: row.finishedAt,
-            askedBy: row.origin?.caller?.name, metadata: row.origin?.metadata)
+            askedBy: row.origin?.askedBy, metadata: row.origin?.metadata)
     }
 }
 

@@ -23,7 +23,7 @@ extension Turn where Definition: ChatAgent {
         try regenerateAnswer(id: id, origin: original ?? PromptOrigin(caller: caller))
     }
 
-    /// Answers a prompt again. If `origin` has no metadata, the prompt keeps its metadata.
+    /// Answers a prompt again. The prompt keeps its author, and its metadata if `origin` has none.
     mutating func regenerateAnswer(id: String, origin: PromptOrigin) throws {
         try Definition.checkPrompt(from: caller)
         let old = try exchange(id)
@@ -41,6 +41,7 @@ extension Turn where Definition: ChatAgent {
         let prompt = messages.first?.message
         var origin = origin
         origin.metadata = origin.metadata ?? old.origin?.metadata
+        origin.askedBy = old.origin?.askedBy
         let repeated = Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id)
         try submit(repeated, origin: origin, reusesID: true)
         let kept = messages.dropFirst().prefix { message in
