@@ -240,7 +240,7 @@ struct SubAgentStopTests {
         try await node.advance(by: .minutes(20))
         #expect(effects.count("pay") == 1)
         #expect(!detail.contains("will be repeated"))
-        #expect(detail.contains("may not repeat") && detail.contains("book/pay"))
+        #expect(!detail.contains("confirm a duplicate") && !detail.contains("may run again"), "\(detail)")
     }
 }
 #endif

@@ -40,7 +40,9 @@ struct PlanText {
     }
 
     /// Returns the clauses that follow the outcome of a cancellation, a restart or a rewind.
-    func consequences(for kind: any ActorKindDefinition) -> String {
+    /// - Parameter replaysChat: Whether the run continues inside a chat's loop. A restarted chat instead
+    ///   gives each unfinished call an error result, so it repeats no call.
+    func consequences(for kind: any ActorKindDefinition, replaysChat: Bool) -> String {
         guard kind.hasChat else { return consequences }
         // The transcript decides which operations of a chat run again, and a plan cannot read it.
         var certain: RunPlan = plan
@@ -49,6 +51,7 @@ struct PlanText {
             + Self.removeChatLoops(from: &certain.repeatedLoops)
             + Self.removeChatPaths(from: &certain.restartedChildren)
         let turns: [HistoryPath] = Self.removeChatPaths(from: &certain.repeatedTurns)
+        guard replaysChat else { return PlanText(certain).consequences }
         let clauses: [String?] = [
             Self.clause(
                 """

@@ -74,7 +74,8 @@ struct MessageSkip {
         if let refusal = PlanText(plan).refusal(given: Rollbacks(in: stored.history)) { throw refusal }
         let steps = InterruptedSteps(in: stored.history.entries)
         let consequences: String =
-            PlanText(plan).consequences(for: host.kind) + rollbackWarnings(for: plan) + release
+            PlanText(plan).consequences(for: host.kind, replaysChat: true) + rollbackWarnings(for: plan)
+            + release
             + steps.summary(runName: host.runName(record.lineage), lineage: record.lineage)
         var hazards = Hazards(accepting: steering.repeats)
         hazards.addRepetitions(

@@ -445,7 +445,7 @@ struct RunCommands {
         let lineage: RunLineage = shared.core.record.lineage
         let text =
             steps.summary(runName: host.runName(lineage), lineage: lineage)
-            + PlanText(plan).consequences(for: host.kind)
+            + PlanText(plan).consequences(for: host.kind, replaysChat: plan.rewind != nil)
         guard status == .stalled, !plan.awaited.isEmpty else { return text }
         return text + """
             ; if the run stalls again, the command waits until you fix the cause; `cancel` and \
