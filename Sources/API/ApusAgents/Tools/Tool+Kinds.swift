@@ -108,6 +108,7 @@ extension Tool {
     }
 
     /// A tool that is a workflow and has no result.
+    @_disfavoredOverload  // Otherwise a returned step can resolve to its form without a result.
     public static func workflow<Input: Codable & Sendable>(
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Void

@@ -74,6 +74,7 @@ extension Tool {
     }
 
     /// A workflow tool that receives the caller and the metadata of the prompt, and has no result.
+    @_disfavoredOverload  // Otherwise a returned step can resolve to its form without a result.
     public static func workflow<Input: Codable & Sendable>(
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input, PromptOrigin) async throws -> Void
