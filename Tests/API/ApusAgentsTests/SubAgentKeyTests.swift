@@ -29,11 +29,11 @@ struct SubAgentKeyTests {
     @Test("A new sub-agent's keys depend on its task, and not on the node's other traffic")
     func keysFollowTask() async throws {
         let effects = Effects()
-        for (id, otherCount, payments) in [("a", 0, 1), ("a", 40, 1), ("b", 0, 2)] {
+        for (lead, otherCount, payments) in [("a", 0, 1), ("a", 40, 1), ("b", 0, 2)] {
             let node = try await TestNode(Firm(payer: Firm.Payer(effects: effects)), timeout: .seconds(60))
-            _ = try await node.client.lead("m").transcript(nil)
+            _ = try await node.client.lead(lead).transcript(nil)
             for other in 0..<otherCount { _ = try await node.client.lead("other-\(other)").transcript(nil) }
-            _ = try await node.client.lead("m").prompt(Prompt("Go \(id)", id: id))
+            _ = try await node.client.lead(lead).prompt(Prompt("Go", id: "m"))
             try await node.settle()
             await node.stop()
             #expect(effects.count("pay") == payments)

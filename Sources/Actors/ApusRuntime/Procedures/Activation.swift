@@ -77,9 +77,8 @@ struct Activation: ActorProcedure {
     }
 
     private func deriveKeysFromCreation(at time: Timestamp) {
-        let identity: CreationIdentity? =
-            actor.kind.isSubAgent ? .delegation : CreationIdentity(by: shard.caller, at: time)
-        if let identity { run.setOrigin(identity.origin(at: address)) }
+        let identity: CreationIdentity? = actor.kind.isSubAgent ? .delegation : .init(by: shard.caller)
+        if let identity { run.setOrigin(identity.origin(of: address, at: time)) }
     }
 
     /// Whether another actor's message causes the creation, and cannot wait longer for room in the outbox.

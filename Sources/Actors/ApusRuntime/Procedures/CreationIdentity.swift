@@ -9,20 +9,19 @@ import ApusProtocol
 enum CreationIdentity {
     /// A call, request or message of another actor, whose hash is unique.
     case work([UInt8])
-    /// A client's request with an idempotency key. A client may reuse a key that has expired, so the identity
-    /// includes the retention period in which the request arrived.
-    case request(RequestIdentityID, period: UInt64)
-    /// Any request to a sub-agent. The keys of its tools depend on the unique ID of their task.
+    /// A client's request with an idempotency key.
+    case request(RequestIdentityID)
+    /// Any request to a sub-agent, because the caller's prompt and its poll race to create it.
     case delegation
 
     /// Returns nil if a repetition of the creation cannot be distinguished from a new creation.
-    init?(by caller: TurnCaller?, at time: Timestamp) {
+    init?(by caller: TurnCaller?) {
         switch caller {
         case .request(let request):
             if let work = request.workID {
                 self = .work(work)
             } else if let key = request.request.clientKey {
-                self = .request(key, period: time.rawValue / DeduplicationCore.retentionMicros)
+                self = .request(key)
             } else {
                 return nil
             }
@@ -34,18 +33,23 @@ enum CreationIdentity {
     }
 
     /// Returns the value for `RunLineage.origin`.
-    func origin(at address: ActorAddress) -> UInt64 {
+    func origin(of address: ActorAddress, at time: Timestamp) -> UInt64 {
+        // A key or a sub-agent's address can be reused once the earlier actor's tombstone has expired, which
+        // is always in a later period.
+        let period: UInt64 = time.rawValue / DeduplicationCore.retentionMicros
         var writer = ByteWriter(capacity: 96)
         writer.address(address)
         switch self {
         case .work(let id):
             writer.byte(1)
             writer.raw(id)
-        case .request(let key, let period):
+        case .request(let key):
             writer.byte(2)
             writer.varint(period)
             writer.raw(key.encoded)
-        case .delegation: writer.byte(3)
+        case .delegation:
+            writer.byte(3)
+            writer.varint(period)
         }
         return XXH64.hash(writer.bytes)
     }
