@@ -103,6 +103,7 @@ struct ProblemTextTests {
         #expect(
             problem("cluster status --node a:1")?.hasPrefix(#"`apus cluster` has no subcommand "status""#)
                 == true)
+        #expect(problem("runs verify")?.hasSuffix(#"did you mean "apus verify"?"#) == true)
         #expect(problem("runs recovr order/a")?.hasSuffix(#"did you mean "recover"?"#) == true)
         for line in [
             "runs show order/a", "runs list order", "help runs", "runs --help", "schedules order", "",

@@ -22,8 +22,12 @@ enum UnknownSubcommand {
             let names: [String] = subcommands.filter { $0.configuration.shouldDisplay }.map {
                 $0._commandName
             }
+            let isTopLevel: Bool = root.configuration.subcommands.contains { $0._commandName == word }
+            let suggestion: String? =
+                Spelling.nearest(to: word, among: names)
+                ?? (isTopLevel ? "\(root._commandName) \(word)" : nil)
             let hint: String =
-                Spelling.nearest(to: word, among: names).map { "did you mean \"\($0)\"?" }
+                suggestion.map { "did you mean \"\($0)\"?" }
                 ?? "expected one of: \(names.joined(separator: ", "))"
             return "`\(path)` has no subcommand \"\(word)\"; \(hint)"
         }
