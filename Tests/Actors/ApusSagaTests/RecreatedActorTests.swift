@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusTesting
 import Testing
 
 @testable import WorkflowTrials
@@ -79,6 +80,17 @@ struct RecreatedActorTests {
         restore()
         try create(key: "second")
         #expect(chargeCount == 2)
+    }
+
+    @Test("W11: an unrecognized creation charges again, also at the log position of a lost one")
+    func unrecognizedCreationCharges() throws {
+        for count in 1...2 {
+            node.restore(MemoryStore(id: StoreID(high: 0, low: UInt64(count))), at: 1_800_000_000_000_000)
+            let target = try #require(ActorAddress(path: "hire/b"))
+            node.host.submit(ActorRequest(target: target, operation: .create(input: nil))) { _ in }
+            try node.run()
+            #expect(chargeCount == count)
+        }
     }
 
     @Test("W11: each actor at an address charges, also if a client reuses an expired key")

@@ -51,12 +51,12 @@ package final class MemoryStore: HostStore {
     /// - Parameter crashAfter: The number of turn records to store before a simulated crash, or nil for no
     ///   crash.
     /// - Parameter partitions: The partition count, which must be a power of two.
-    package init(crashAfter: Int? = nil, partitions: Int = 4) {
+    package init(crashAfter: Int? = nil, partitions: Int = 4, id: StoreID = StoreID(high: 3, low: 4)) {
         guard let ring = HashRing(partitionCount: partitions, seed: (1, 2)) else {
             invariantViolated("\(partitions) is a power of two")
         }
         identity = StoreIdentity(
-            cluster: ClusterID(high: 1, low: 2), node: NodeID(rawValue: 1), store: StoreID(high: 3, low: 4),
+            cluster: ClusterID(high: 1, low: 2), node: NodeID(rawValue: 1), store: id,
             incarnation: Incarnation(rawValue: 1), ring: ring)
         mutableState.withLock { $0.crashAfter = crashAfter }
     }

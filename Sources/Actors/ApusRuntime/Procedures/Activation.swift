@@ -29,8 +29,9 @@ struct Activation: ActorProcedure {
         let trace = shard.caller?.trace
         run.create(
             parent: caller?.parent, isReversible: caller?.startsReversibleChild == true, by: caller?.sender)
-        // The earlier actor of a tombstone may have had the same identity.
-        if caller?.parent == nil, tombstone == nil { deriveKeysFromCreation(at: time) }
+        if caller?.parent == nil {
+            run.setOrigin(creationIdentity(replacing: tombstone).origin(of: address, at: time))
+        }
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
@@ -76,9 +77,12 @@ struct Activation: ActorProcedure {
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
     }
 
-    private func deriveKeysFromCreation(at time: Timestamp) {
-        let identity: CreationIdentity? = actor.kind.isSubAgent ? .delegation : .init(by: shard.caller)
-        if let identity { run.setOrigin(identity.origin(of: address, at: time)) }
+    private func creationIdentity(replacing tombstone: Tombstone?) -> CreationIdentity {
+        let unique: CreationIdentity = .unique(shard.store.identity.store, actor.logPosition)
+        // The earlier actor may have been created in the same way.
+        if tombstone != nil { return unique }
+        if actor.kind.isSubAgent { return .delegation }
+        return CreationIdentity(by: shard.caller) ?? unique
     }
 
     /// Whether another actor's message causes the creation, and cannot wait longer for room in the outbox.

@@ -2,10 +2,10 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// A fact about an actor's creation that is the same if the creation is repeated after a restore (W11).
+/// Identifies an actor's creation in its idempotency keys (W11).
 ///
-/// It replaces the actor's ID in the idempotency keys, because that ID is a log position, which depends on
-/// other traffic. Two different creations at one address must never have the same identity.
+/// The actor's ID cannot serve that purpose. It is a log position, so after a restore a repeated creation can
+/// get another ID, and a new creation can get the ID of a lost one.
 enum CreationIdentity {
     /// A call, request or message of another actor, whose hash is unique.
     case work([UInt8])
@@ -13,6 +13,8 @@ enum CreationIdentity {
     case request(RequestIdentityID)
     /// Any request to a sub-agent, because the caller's prompt and its poll race to create it.
     case delegation
+    /// A creation that counts as new. A restored data directory has another store ID.
+    case unique(StoreID, LogPosition)
 
     /// Returns nil if a repetition of the creation cannot be distinguished from a new creation.
     init?(by caller: TurnCaller?) {
@@ -50,6 +52,11 @@ enum CreationIdentity {
         case .delegation:
             writer.byte(3)
             writer.varint(period)
+        case .unique(let store, let position):
+            writer.byte(4)
+            writer.fixed(store.high)
+            writer.fixed(store.low)
+            writer.varint(position.rawValue)
         }
         return XXH64.hash(writer.bytes)
     }

@@ -26,7 +26,7 @@ package struct RunLineage: Hashable, Sendable {
     package private(set) var rewinds: [UInt64] = []
     /// A value that replaces the actor ID in the run's idempotency keys (W8, W11). For a restored actor, it
     /// is the original actor ID. For a child run, it is a hash of the parent's `start` operation, and for
-    /// another actor, of its creation if that can be recognized after a restore.
+    /// any other actor, of its creation. It is nil in the other actors of releases up to 0.11.
     package var origin: UInt64?
 
     package init() {}

@@ -85,13 +85,18 @@ final class SteppedNode {
         let saved: MemoryStore = store.reopened(crashAfter: nil)
         let time: UInt64 = clock.reading().wall.rawValue
         return { [self] in
-            store.crash()
-            host.crashAndTearDown()
-            forgetRequests()
-            store = saved.reopened(crashAfter: nil)
-            clock = ManualClock(start: time)
-            host = makeHost(kinds, store, clock)
+            restore(saved.reopened(crashAfter: nil), at: time)
         }
+    }
+
+    /// Crashes the node, and restarts it with other data.
+    func restore(_ restored: MemoryStore, at time: UInt64) {
+        store.crash()
+        host.crashAndTearDown()
+        forgetRequests()
+        store = restored
+        clock = ManualClock(start: time)
+        host = makeHost(kinds, store, clock)
     }
 
     /// Keeps a restart from repeating the unanswered requests.
