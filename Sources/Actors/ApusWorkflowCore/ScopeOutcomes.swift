@@ -21,9 +21,40 @@ package struct ScopeOutcomes {
     /// that catches the fork's error could reverse that work itself.
     package func rollbacksOfFailures(in fork: Node, endingAs operation: HistoryOperation) -> [Node] {
         unusedBranches(of: fork, endingAs: operation)
-            .filter { $0.record.role == .failedBody || (operation.kind == .join && $0.record.hasFailed) }
+            .filter { endsForkWithError($0.record, endingAs: operation) }
             .flatMap { history.rollbacks(under: $0.scope) }
             .filter { !Rollbacks(in: history).isDue($0) }
+    }
+
+    /// Returns the rollbacks of the completed work, if it is not due, in a race's losers, in the branches
+    /// that `failFast` cancels, and in the body of a deadline that has passed.
+    package func rollbacksOfLosers(in fork: Node, endingAs operation: HistoryOperation) -> [Node] {
+        if operation.branches.contains(where: { $0.role == .stop }) { return [] }
+        let scopes: [Node] = unusedBranches(of: fork, endingAs: operation)
+            .filter { !endsForkWithError($0.record, endingAs: operation) }
+            .map(\.scope)
+        return rollbacksOfCompletedWork(in: scopes, of: fork)
+    }
+
+    /// Returns the rollbacks of the completed work, if it is not due, in the unfinished scopes of a body that
+    /// a message stops.
+    package func rollbacksOfStoppedScopes(in fork: Node, endingAs operation: HistoryOperation) -> [Node] {
+        guard operation.branches.contains(where: { $0.role == .stop && $0.hasCompleted }) else { return [] }
+        let scopes: [Node] = unusedBranches(of: fork, endingAs: operation).flatMap {
+            InterruptedWork(in: history).unfinishedScopes(in: $0.scope)
+        }
+        return rollbacksOfCompletedWork(in: scopes, of: fork)
+    }
+
+    private func rollbacksOfCompletedWork(in scopes: [Node], of fork: Node) -> [Node] {
+        let interrupted = InterruptedWork(in: history)
+        return scopes.flatMap { history.rollbacks(under: $0) }.filter {
+            !Rollbacks(in: history).isDue($0) && !interrupted.includes($0, ifInterrupting: fork)
+        }
+    }
+
+    private func endsForkWithError(_ branch: BranchRecord, endingAs operation: HistoryOperation) -> Bool {
+        branch.role == .failedBody || (operation.kind == .join && branch.hasFailed)
     }
 
     /// Whether the last operation of a scope is a fork that has failed without compensating its failed

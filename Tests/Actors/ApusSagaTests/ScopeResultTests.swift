@@ -72,6 +72,60 @@ struct ScopeResultTests {
         #expect(try shop.status() == "completed" && shop.paid() == 100 && services(shop) == ["wallet"])
     }
 
+    /// Pays in a scope, unless `pays` is false, and ends that scope without a result at format 10.
+    private func shopWithLoser(
+        _ form: Form, pays: Bool = true, hasEarlierRules: Bool
+    ) throws -> SagaShop {
+        let shop = try SagaShop(format: .v10) { workflow, provider in
+            _ = try await workflow.next("order", from: \.orders)
+            let body: Body = { scope in
+                if pays { try await scope.use("card", of: provider) }
+                try await scope.idle()
+            }
+            let slow = Branch<Sale, Int>("slow") { scope in
+                try await body(&scope)
+                return 1
+            }
+            let fast = Branch<Sale, Int>("fast") { scope in
+                _ = try await scope.next("stop", from: \.stops)
+                if form == .join { throw Unretryable("sold out") }
+                return 2
+            }
+            switch form {
+            case .race: _ = try await workflow.race("scope", slow, fast)
+            case .join: _ = try? await workflow.join("scope", failFast: true, slow, fast)
+            case .deadline: try? await workflow.withDeadline("scope", in: .minutes(1), body)
+            default:
+                try await workflow.run("work", until: \.stops) { try await Self.run(form, in: &$0, body) }
+            }
+        }
+        try shop.node.store.rewriteRuns { $0.hasEarlierRules = hasEarlierRules }
+        shop.node.store.crash()
+        shop.node.restart()
+        try shop.order("lamp")
+        try stop(shop)
+        try shop.node.run(for: .minutes(2))
+        return shop
+    }
+
+    @Test(
+        "W280: a loser's refund waits for the upgrade only if release 0.11 would not make it",
+        arguments: [Form.race, .join, .deadline, .attempt], [false, true])
+    func loserAwaitsUpgrade(form: Form, hasEarlierRules: Bool) throws {
+        let shop: SagaShop = try shopWithLoser(form, hasEarlierRules: hasEarlierRules)
+        let stalls: Bool = hasEarlierRules || form == .attempt
+        #expect(try shop.status() == (stalls ? "stalled" : "completed"))
+        #expect(services(shop) == (stalls ? ["card"] : []))
+        shop.node.store.formatVersion = .current
+        try shop.node.run(for: .minutes(5))
+        #expect(try shop.status() == "completed" && services(shop).isEmpty)
+    }
+
+    @Test("W280: a loser without work never waits for the upgrade", arguments: [Form.race, .deadline])
+    func idleLoserDoesNotStall(form: Form) throws {
+        #expect(try shopWithLoser(form, pays: false, hasEarlierRules: true).status() == "completed")
+    }
+
     @Test("A deadline's stored failure has no member that release 0.11 would report as unread")
     func storedFailureSuitsFormat() throws {
         for format in [FormatVersion.v10, .current] {

@@ -253,7 +253,7 @@ struct GoldenTests {
         record.lineage.origin = 7
         let golden: [UInt8] = [6, 1, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 7]
         #expect(try RunRecord.decode(record.encoded()) == record)
-        #expect(try RunRecord.decode(golden) == record)
+        #expect(try RunRecord.decode(golden) == record.withEarlierRules)
     }
 
     @Test("A run record of version 13 is reopened after its cancellation")
@@ -262,7 +262,7 @@ struct GoldenTests {
         record.isReopenedAfterCancellation = true
         let golden: [UInt8] = [13, 6, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1] + Array(repeating: 0, count: 21)
         #expect(try RunRecord.decode(record.encoded()) == record)
-        #expect(try RunRecord.decode(golden) == record)
+        #expect(try RunRecord.decode(golden) == record.withEarlierRules)
     }
 
     @Test("A run record with open operations keeps its encoding")
@@ -276,7 +276,7 @@ struct GoldenTests {
         let digest: [UInt8] = [5, 0, 0, 0, 0, 0, 0, 0]
         let open: [UInt8] = [0, 0, 0, 1, 1, 0, 1, 0x72, 2, 1, 2, 0]
         #expect(try RunRecord.decode(record.encoded()) == record)
-        #expect(try RunRecord.decode(head + digest + open) == record)
+        #expect(try RunRecord.decode(head + digest + open) == record.withEarlierRules)
     }
 
     @Test("A run record with a diagnosis keeps its encoding")
@@ -291,7 +291,7 @@ struct GoldenTests {
         let unused: [UInt8] = [0, 0, 0, 0, 0, 0]
         let diagnosis: [UInt8] = [1, 115, 1, 1, 69, 1, 109, 1, 1, 119, 1, 1, 97, 1, 1, 98, 1, 70, 0, 7, 0]
         #expect(try RunRecord.decode(record.encoded()) == record)
-        #expect(try RunRecord.decode(head + unused + diagnosis) == record)
+        #expect(try RunRecord.decode(head + unused + diagnosis) == record.withEarlierRules)
     }
 
     @Test("A taken message with a sender has version 10")
@@ -422,7 +422,7 @@ struct GoldenTests {
         ]
         for (record, bytes) in golden {
             #expect(try RunRecord.decode(record.encoded()) == record)
-            #expect(try RunRecord.decode(bytes) == record)
+            #expect(try RunRecord.decode(bytes) == record.withEarlierRules)
             for count in bytes.indices {
                 #expect(throws: WireError.self) { try RunRecord.decode(Array(bytes[..<count])) }
             }

@@ -14,6 +14,17 @@ struct Version10GoldenTests {
         #expect(run.encoded() == golden)
         #expect(try RunRecord.decode(golden) == run)
         // Release 0.11 wrote this for a run that followed its earlier rules.
-        #expect(try RunRecord.decode([16] + version15 + [0, 1, 7, 0, 0]) == run)
+        let earlier: [UInt8] = [16] + version15 + [0, 1, 7, 0, 0]
+        #expect(try RunRecord.decode(earlier) == run.withEarlierRules)
+        #expect(run.withEarlierRules.encoded() == earlier)
+    }
+}
+
+extension RunRecord {
+    /// The record as it is decoded from a version before 16.
+    var withEarlierRules: RunRecord {
+        var record: RunRecord = self
+        record.hasEarlierRules = true
+        return record
     }
 }

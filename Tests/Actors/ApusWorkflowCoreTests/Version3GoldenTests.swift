@@ -53,7 +53,7 @@ struct Version3GoldenTests {
         let head: [UInt8] = [9, 2, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0]
         let bytes = head + Self.digest + [0, 0, 0, 0, 1, 1, 0x61, 1, 1, 0x62]
         #expect(try RunRecord.decode(run.encoded()) == run)
-        #expect(try RunRecord.decode(bytes) == run)
+        #expect(try RunRecord.decode(bytes) == run.withEarlierRules)
     }
 
     @Test("A run record with linked children keeps its encoding")
@@ -64,7 +64,7 @@ struct Version3GoldenTests {
         let head: [UInt8] = [11, 2, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1, 0, 0, 0, 2, 1, 0x61, 1, 0x62]
         let bytes: [UInt8] = head + repeatElement(0, count: 16) + [1]
         #expect(try RunRecord.decode(run.encoded()) == run)
-        #expect(try RunRecord.decode(bytes) == run)
+        #expect(try RunRecord.decode(bytes) == run.withEarlierRules)
         #expect(throws: WireError.self) { try RunRecord.decode(bytes.dropLast() + [3]) }
     }
 
@@ -79,6 +79,6 @@ struct Version3GoldenTests {
         let tail: [UInt8] = [1, 0, 1, 0x61, 1, 4, 1, 1, 0x62]
         let bytes = [head, Self.digest, [1], Self.link, tail].flatMap { $0 }
         #expect(try RunRecord.decode(run.encoded()) == run)
-        #expect(try RunRecord.decode(bytes) == run)
+        #expect(try RunRecord.decode(bytes) == run.withEarlierRules)
     }
 }

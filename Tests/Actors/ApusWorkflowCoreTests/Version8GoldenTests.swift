@@ -55,6 +55,6 @@ struct Version8GoldenTests {
             1, 3, 1, 0, 2, 9, 7, 0, 0, 0, 0, 1, 4, 0, 0, 0, 0, 0, 1, 4, 2, 0, 0, 0,
         ]
         #expect(try RunRecord.decode(run.encoded()) == run)
-        #expect(try RunRecord.decode(golden) == run)
+        #expect(try RunRecord.decode(golden) == run.withEarlierRules)
     }
 }

@@ -56,19 +56,21 @@ extension ProcessTests {
             }
         }
 
-        @Test("The deploy check names a scope whose failed work release 0.11 has left to a catch block")
-        func keptWorkIsReported() async throws {
+        @Test(
+            "The deploy check names a scope whose unused work release 0.11 has left to the program",
+            arguments: zip(["join", "race"], ["both", "offers"]))
+        func keptWorkIsReported(kind: String, scope: String) async throws {
             let release = try ReleasedFixture.named("0.11.0")
             try await release.withArchive { fixture in
                 let program: String = try Programs.path(ReleasedFixture.program)
                 let backup: String = fixture.directory + "/base-backups/on-demand"
-                let arguments = ["verify", "--with", program, "--from", backup, "--kind", "join"]
+                let arguments = ["verify", "--with", program, "--from", backup, "--kind", kind]
                 let check = try ChildProcess(
                     Programs.path("apus"), arguments, environment: release.environment)
                 #expect(try await check.waitForExit(within: .seconds(240)) == .exited(1))
-                #expect(check.output.text.contains(#""both" has failed and kept its work"#))
+                #expect(check.output.text.contains("\"\(scope)\" has kept the work of a failed or cancelled"))
                 try await Self.run(
-                    "apus", arguments + ["--accept", "both"], environment: release.environment)
+                    "apus", arguments + ["--accept", scope], environment: release.environment)
             }
         }
 

@@ -93,6 +93,9 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether the parent has started the run with `rollback: true`, in a deadline or a race, or after work
     /// that it can still reverse. It is false before format version 11.
     package var isReversibleChild: Bool = false
+    /// Whether a node of release 0.11 keeps the completed work of this run's unused branches. That release
+    /// has two sets of rules, and its program expects the set with which it has started the run.
+    package var hasEarlierRules: Bool = false
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -120,7 +123,7 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether a failure or a cancellation has made all of the run's compensations due.
     package var isRollingBackWholeRun: Bool { !status.hasEnded && failure?.isPostponedCommand == false }
 
-    /// Selects the current rules on a node of release 0.11, which has two sets. The decoder ignores it.
+    /// Selects the current rules on a node of release 0.11, which has two sets.
     private static let rulesMarker: UInt8 = 1
 
     private var needsVersion17: Bool { closer != nil || !endingChildren.isEmpty }
@@ -214,6 +217,7 @@ package struct RunRecord: Hashable, Sendable {
         if version > 8 { record.links = try RunLinks(from: &reader) }
         if version == 10 { record.diagnosis = try RunDiagnosis(from: &reader) }
         record.isReopenedAfterCancellation = version == 13
+        record.hasEarlierRules = version < 16
         if version > 13 { try record.readVersion14(&reader) }
         if version > 15 { try record.readVersion16(&reader) }
         if version > 16 { try record.readVersion17(&reader) }
@@ -258,12 +262,13 @@ package struct RunRecord: Hashable, Sendable {
     }
 
     private func writeVersion16(to writer: inout ByteWriter) {
-        writer.optional(Self.rulesMarker) { $0.byte($1) }
+        writer.optional(hasEarlierRules ? nil : Self.rulesMarker) { $0.byte($1) }
         writer.optional(rollbackRetryTime) { $0.varint($1) }
     }
 
     private mutating func readVersion16(_ reader: inout ByteReader) throws(WireError) {
-        _ = try reader.optional { reader throws(WireError) in try reader.byte() }
+        let marker: UInt8? = try reader.optional { reader throws(WireError) in try reader.byte() }
+        hasEarlierRules = marker == nil
         rollbackRetryTime = try reader.optional { reader throws(WireError) in try reader.varint() }
     }
 

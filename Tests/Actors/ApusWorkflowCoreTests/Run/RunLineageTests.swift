@@ -13,7 +13,7 @@ struct RunLineageTests {
         let golden: [UInt8] = [
             4, 2, 5, 0, 0, 0, 4, 0, 0, 0, 1, 30, 0, 1, 2, 4, 9, 0, 1, 1, 17,
         ]
-        #expect(try RunRecord.decode(golden) == run)
+        #expect(try RunRecord.decode(golden) == run.withEarlierRules)
         #expect(run.transitioned(to: .failed, since: 10).lineage == run.lineage)
         #expect(run.lineage.previous?.endedAt == 9)
     }

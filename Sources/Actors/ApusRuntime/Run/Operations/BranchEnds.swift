@@ -29,14 +29,28 @@ struct BranchEnds {
         host.addToCommit(scopeEnds.add(.provisional, to: branch) + scopeEnds.hold(branch))
     }
 
-    /// Stalls the run instead of compensating a failed branch while release 0.11 can continue the run. Its
-    /// program would reverse that work again in a `catch` block.
+    /// Stalls the run instead of compensating work that release 0.11 keeps, while that release can continue
+    /// the run. Its program would reverse that work again.
     func requireFormat(toEnd fork: Node, as outcome: HistoryOperation) throws(RunClosed) {
         if host.formatVersion.supports(.branchRoles) { return }
-        let rollbacks: [Node] = outcomes.rollbacksOfFailures(in: fork, endingAs: outcome)
+        let rollbacks: [Node] = rollbacksLeftToProgram(in: fork, endingAs: outcome)
         guard RunPlans(host, shared).mayHaveEffect(anyOf: rollbacks) else { return }
         try recorder.requireFormat(
-            .branchRoles, for: "compensating the failed work of \"\(history.path(of: fork))\"")
+            .branchRoles, for: "compensating the unused work of \"\(history.path(of: fork))\"")
+    }
+
+    /// Returns the rollbacks that the end of a fork makes due, but not on a node of release 0.11.
+    private func rollbacksLeftToProgram(in fork: Node, endingAs outcome: HistoryOperation) -> [Node] {
+        var kept: [Node] = outcomes.rollbacksOfStoppedScopes(in: fork, endingAs: outcome)
+        if shared.core.record.hasEarlierRules {
+            kept += outcomes.rollbacksOfLosers(in: fork, endingAs: outcome)
+        }
+        // Release 0.11 also reverses a step whose result a cancelled branch has not used.
+        let cancelled = outcomes.unusedBranches(of: fork, endingAs: outcome).filter { !$0.record.hasFailed }
+        let table = CompensationTable(host, shared)
+        let unused = Set(cancelled.compactMap { table.rollbackOfUnusedResult(in: $0.scope) })
+        return outcomes.rollbacksOfFailures(in: fork, endingAs: outcome)
+            + kept.filter { !unused.contains($0) }
     }
 
     /// Releases the messages of the branches that a fork cancels, unless their work is still undecided.

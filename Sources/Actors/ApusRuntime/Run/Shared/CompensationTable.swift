@@ -178,15 +178,20 @@ struct CompensationTable {
         let interrupted = InterruptedWork(in: shared.core.history)
         let scopes: [Node] = interrupted.unfinishedScopes(in: branch)
         var operations: [Node] = interrupted.awaitedChildren(in: branch)
-        if !shared.core.hasPendingOperation(in: branch),
-            let last = shared.core.history.lastRollback(under: branch),
-            isOfReversibleStep(last), interrupted.isLastResult(last, in: branch),
-            let step = shared.core.history.parent(of: last)
-        {
+        if let last = rollbackOfUnusedResult(in: branch), let step = shared.core.history.parent(of: last) {
             operations.insert(step, at: 0)
         }
         let marks = scopes.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
         return marks + operations.flatMap(markWithoutResult)
+    }
+
+    /// Returns the rollback of a reversible step that has completed, if its branch has not continued yet.
+    func rollbackOfUnusedResult(in branch: Node) -> Node? {
+        let history: WorkflowCore = shared.core.history
+        guard !shared.core.hasPendingOperation(in: branch), let last = history.lastRollback(under: branch),
+            isOfReversibleStep(last), InterruptedWork(in: history).isLastResult(last, in: branch)
+        else { return nil }
+        return last
     }
 
     /// Returns the pending and deferred compensations in a scope whose closures this execution has not

@@ -155,17 +155,20 @@ struct ReplayReview {
         doubt(request.name, "is in progress, and changes its branches or kind when its actor next wakes")
     }
 
-    /// Reports a fork whose failed work release 0.11 has left to the code that catches its error.
+    /// Reports a fork whose unused work release 0.11 has left to the code that follows it.
     func endedFork(at fork: Node) {
         guard shared.core.rollbackCause == nil, let outcome = history.recordedOperation(at: fork) else {
             return
         }
-        let kept: [Node] = ScopeOutcomes(in: history).rollbacksOfFailures(in: fork, endingAs: outcome)
+        let outcomes = ScopeOutcomes(in: history)
+        let kept: [Node] =
+            outcomes.rollbacksOfFailures(in: fork, endingAs: outcome)
+            + outcomes.rollbacksOfLosers(in: fork, endingAs: outcome)
         guard RunPlans(host, shared).mayHaveEffect(anyOf: kept) else { return }
         doubt(
             history.path(of: fork).name,
-            "has failed and kept its work, but later runs reverse that work before the `catch` block",
-            advice: "if that block reverses the work too, guard it with `version` as its first line")
+            "has kept the work of a failed or cancelled branch, but later runs reverse that work",
+            advice: "if your code reverses it too, guard that with a `version` call directly after the scope")
     }
 
     /// Reviews `removed` or `formerly:`. `abandons` is true if the operation would end without consent.
