@@ -168,7 +168,10 @@ struct ReplayReview {
         doubt(
             history.path(of: fork).name,
             "has kept the work of a failed or cancelled branch, but later runs reverse that work",
-            advice: "if your code reverses it too, guard that with a `version` call directly after the scope")
+            advice: """
+                if your code reverses it too, call `version` first in the `catch` block or after the scope, \
+                and guard only the refunds of the failed or cancelled branches; completed branches stay
+                """)
     }
 
     /// Reviews `removed` or `formerly:`. `abandons` is true if the operation would end without consent.
