@@ -91,6 +91,14 @@ final class CommandInputTests: Sendable {
         }
     }
 
+    @Test("A run that waits for a format version is advised to finish the upgrade")
+    func upgradeStallSuggestsUpgrade() throws {
+        var example = ProblemExample(try #require(ActorAddress(path: "order/a")), status: .stalled)
+        #expect(example.remedies(for: .stalled).map(\.command) == ["apus runs recover order/a"])
+        example.message = "a step requires format version 11" + ProblemExample.upgradeStallSuffix
+        #expect(example.remedies(for: .stalled).map(\.command) == ["apus cluster upgrade"])
+    }
+
     @Test("The node's advice selects the suggested commands")
     func adviceSelectsRemedies() throws {
         let address = try ActorAddress(kind: ActorKind("order"), key: ActorKey(["a"]))

@@ -98,6 +98,6 @@ extension ActorError {
     /// Explains to an operator why a run is stalled on this error.
     var stallReason: String {
         guard awaitedVersion != nil else { return message }
-        return "\(message.prefix { $0 != ";" }); the run resumes automatically when the cluster is upgraded"
+        return String(message.prefix { $0 != ";" }) + ProblemExample.upgradeStallSuffix
     }
 }

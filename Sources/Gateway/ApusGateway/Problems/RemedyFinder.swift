@@ -24,6 +24,7 @@ struct RemedyFinder {
                 if problem.isRunError { await reader.addRunDetails(to: &example, for: reason) }
                 problem.message =
                     example.message?.prefix(bytes: ActorProblem.messageBytesMax) ?? problem.message
+                example.message = problem.message
                 problem.remedies = example.remedies(for: reason)
             }
             list.problems.append(problem)

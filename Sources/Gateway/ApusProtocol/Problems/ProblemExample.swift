@@ -18,6 +18,10 @@ package struct ProblemExample: Sendable {
         case completedRollback
     }
 
+    /// Ends the stored reason of a run that waits for a newer format version.
+    package static let upgradeStallSuffix: String =
+        "; the run resumes automatically when the cluster is upgraded"
+
     package let address: ActorAddress
     package let status: RunStatus
     package var subject: Subject?
@@ -176,6 +180,9 @@ package struct ProblemExample: Sendable {
         switch status {
         case .failed: return failureRemedies
         case .quarantined: return quarantineRemedies
+        case .stalled where message?.hasSuffix(Self.upgradeStallSuffix) == true:
+            let purpose: String = "Finish the upgrade, or restart a single node without --keep-format-version"
+            return [Remedy(purpose, arguments: ["cluster", "upgrade"])]
         case .stalled: return [recovery("Deploy compatible code, then continue")]
         case .retrying, .rollingBack: return retryRemedies
         case .paused: return [remedy("Resume the run", "runs resume")]
