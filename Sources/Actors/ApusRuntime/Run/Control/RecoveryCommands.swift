@@ -79,7 +79,7 @@ struct RecoveryCommands {
     /// Returns the hazards of a plan that continues the run. An ordinary step keeps its key, and has none.
     func hazards(of plan: RunPlan) -> Hazards {
         var hazards = Hazards(accepting: request.steering.repeats)
-        hazards.add("these steps may have taken effect in their only attempt", plan.repeatedEffects)
+        hazards.add("these steps may have taken effect", plan.repeatedEffects)
         hazards.add(
             "the actions of these calls may have made changes before they failed, and start over",
             request.actions.changedCalls(in: plan, of: shared.core.history))
