@@ -220,8 +220,8 @@ let package = Package(
         module(
             "ApusBackup", in: "Storage",
             [
-                "ApusActorCore", "ApusBase", "ApusCrypto", "ApusProtocol", "ApusReplicationCore",
-                "ApusStorage", "ApusTransport", "ApusWorkflowCore", logging,
+                "ApusActorCore", "ApusActorData", "ApusBase", "ApusCrypto", "ApusProtocol",
+                "ApusReplicationCore", "ApusStorage", "ApusTransport", "ApusWorkflowCore", logging,
             ]),
         module(
             "ApusS3", in: "Storage",

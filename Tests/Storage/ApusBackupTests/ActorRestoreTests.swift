@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusServer
 import ApusStorage
+import ApusWorkflowCore
 import ArgumentParser
 import Foundation
 import Logging
@@ -57,7 +58,30 @@ private struct Meter: DurableActor {
     }
 }
 
+private struct Depot: DurableActor {
+    struct State: DurableState { var taken = 0 }
+    struct Actions: Declarations { let take = Action<Int, NoOutput> { $0.state.taken += $1 } }
+}
+
+private struct Booking: DurableActor {
+    struct State: DurableState { var releases = 0 }
+    struct Queues: Declarations { let stop = Queue<Int>() }
+    struct Actions: Declarations { let releases = Query<Int> { $0.state.releases } }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.call("reserve", \RestoreKinds.depot, "a") {
+            $0.take(1)
+        } rollback: { turn, _ in
+            turn.state.releases += 1
+            turn.call(\RestoreKinds.depot, "a") { $0.take(-1) }
+        }
+        _ = try await workflow.next("stop", from: \.stop)
+    }
+}
+
 private struct RestoreKinds: Registry {
+    let depot = Depot()
+    let booking = Booking()
     let ledger = Ledger()
     let meter = Meter()
 }
@@ -215,6 +239,41 @@ final class ActorRestoreTests {
         #expect(try await restore.folder.store.list("replaced").isEmpty)
         try await runCommand("--repeat", "*")
         #expect(try await noteCount() == 1)
+        try await node.stop()
+    }
+
+    @Test("A deleted run repeats its pending call, and commits its rollback once", arguments: [false, true])
+    func pendingCallIsRepeated(isOfRollback: Bool) async throws {
+        address = try #require(ActorAddress(path: "booking/a"))
+        let depot = try #require(ActorAddress(path: "depot/a"))
+        func sendToDepot(_ operation: ActorRequest.Operation) async throws {
+            _ = try await node.host.perform(ActorRequest(target: depot, operation: operation))
+        }
+        func awaitEntry(_ matches: (HistoryEntry) -> Bool) async throws {
+            while try await !backUp().items.contains(where: {
+                try $0.space == .history && matches(HistoryEntry.decode($0.body))
+            }) {}
+        }
+        try await sendToDepot(.action("take", input: Payload("0")))
+        if isOfRollback {
+            try await performRequest(.action("releases", input: .null))
+            try await awaitEntry { $0.operation.kind == .next }
+        }
+        try await sendToDepot(.steer(Steering(.park(reason: "closed"))))
+        let cancel = ActorRequest.Operation.steer(Steering(.cancel(rollback: true)))
+        try await performRequest(isOfRollback ? cancel : .action("releases", input: .null))
+        try await awaitEntry { $0.operation.kind == .call && $0.operation.isOpen }
+        let image = try await backUp()
+        try await performRequest(.destroy)
+        try await sendToDepot(.steer(Steering(.release)))
+        try await apply(image)
+        if !isOfRollback {
+            try await awaitEntry { $0.operation.kind == .next }
+            try await performRequest(cancel)
+        }
+        _ = try? await performRequest(.awaitRun)
+        #expect(try await performRequest(.action("releases", input: .null)) == .output(Payload("1")))
+        #expect(try await backUp().items.allSatisfy { $0.space != .owedRollback })
         try await node.stop()
     }
 

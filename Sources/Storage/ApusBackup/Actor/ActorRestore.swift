@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -301,16 +302,11 @@ package struct ActorRestore: Sendable {
         return Payload(reply)["output"].flatMap { Blob($0) }
     }
 
-    /// Splits an image into the arguments of the `restore` command. Omits its pending calls, and throws if a
-    /// chunk is too large to send.
+    /// Splits an image into the arguments of the `restore` command. Throws if a chunk is too large to send.
     private static func pieces(
         of image: ActorImage, for scope: ActorImage.Scope
     ) throws(OperatorFailure) -> [String] {
-        var image: ActorImage = image.limited(to: scope)
-        // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
-        // which case the run would wait forever.
-        image.items.removeAll(where: \.isPendingCall)
-        var chunks = image.chunks
+        var chunks = image.limited(to: scope).resolvingPendingCalls().chunks
         if chunks.count == 1 {
             // Use at least two chunks, because blobs are uploaded after the first chunk has created the actor
             // and before the last chunk completes the restore.
@@ -405,13 +401,5 @@ extension ActorImage {
     fileprivate var isPartlyRestored: Bool {
         guard let parking = run?.parking else { return false }
         return parking.reason.hasPrefix(Steering.restoringPrefix)
-    }
-}
-
-extension ActorImage.Item {
-    fileprivate var isPendingCall: Bool {
-        guard space == .history, case .call(_, _, .waiting)? = try? HistoryEntry.decode(body).operation
-        else { return false }
-        return true
     }
 }
