@@ -136,7 +136,10 @@ extension FuzzTarget {
     }
 
     static let actorImage = FuzzTarget(
-        "ActorImage", corpus: [[1, 1, 0, 0], [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]]
+        "ActorImage",
+        corpus: [
+            [1, 1, 0, 0], [2, 1, 0, 0, 1, 1, 0x61], [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6],
+        ]
     ) { bytes in
         guard let image = try? ActorImage.decode(bytes) else { return nil }
         return (try? ActorImage.decode(image.encoded())) == image ? nil : "an image changes: \(image)"

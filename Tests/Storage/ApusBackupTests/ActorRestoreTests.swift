@@ -181,6 +181,32 @@ final class ActorRestoreTests {
         try await node.stop()
     }
 
+    @Test(
+        "An undo is rejected if a blob of its copy is gone, until the blob returns or the loss is accepted",
+        arguments: [false, true])
+    func undoRequiresBlobs(acceptsLoss: Bool) async throws {
+        try await addLedgerEntry()
+        var part = BlobWrite(id: Blob.randomID(), name: nil, contentType: nil, from: .trusted)
+        part.advance(to: [1], isLast: true)
+        try await performRequest(.blob(.write(part)))
+        let image = try await backUp()
+        try await addLedgerEntry()
+        let copy = try #require(try await restore.apply(image, .data, from: "then").savedCopy)
+        try await performRequest(.blob(.delete(id: part.id)))
+        let failure = await #expect(throws: OperatorFailure.self) { try await self.undo() }
+        #expect(try #require(failure).description.contains(part.id))
+        #expect(try await noteCount() == 1)
+        if acceptsLoss {
+            try await runCommand("--undo", "--accept-data-loss")
+        } else {
+            try await runCommand()
+            try await runCommand("--at", copy.name)
+            try await performRequest(.blob(.get(id: part.id)))
+        }
+        #expect(try await noteCount() == 2)
+        try await node.stop()
+    }
+
     @Test("W8: a destroyed actor is restored with the same run", arguments: [nil, "remembered"])
     func destroyedActorIsRestored(key: String?) async throws {
         let name = try await addLedgerEntry(key: key)
@@ -494,6 +520,9 @@ final class ActorRestoreTests {
         let image = try ActorImage.decode(golden)
         #expect(image.head?.id.rawValue == 7 && image.head?.position.rawValue == 9 && !image.isLast)
         #expect(image.items == [.init(.message, id: [5], body: [6])] && image.encoded() == golden)
+        let withBlob: [UInt8] = [2, 1, 0, 0, 1, 1, 0x61]
+        let copy = try ActorImage.decode(withBlob)
+        #expect(image.blobIDs.isEmpty && copy.blobIDs == ["a"] && copy.encoded() == withBlob)
     }
 }
 #endif

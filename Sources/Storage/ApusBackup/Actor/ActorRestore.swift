@@ -30,6 +30,8 @@ package struct ActorRestore: Sendable {
     let reason: String
     /// The values of `--repeat`, which accept the unfinished work of a deleted actor.
     package var repeats: [String] = []
+    /// Whether to restore a saved copy although some of its blobs have been deleted.
+    package var acceptsDataLoss: Bool = false
     /// The backup's state store file, set by `image(in:)`. It is kept so that the actor's blobs can be read
     /// from it later.
     private var backupFile: ScratchFile?
@@ -177,7 +179,46 @@ package struct ActorRestore: Sendable {
         }
         let database = try await node.downloadDatabase(of: address)
         image.items += Self.pageItems(of: database)
+        image.blobIDs = try await currentBlobIDs()
         return image
+    }
+
+    /// Lists the actor's blobs. A deleted actor has none.
+    private func currentBlobIDs() async throws(OperatorFailure) -> [String] {
+        struct Page: Decodable {
+            let blobs: [Blob]
+            let more: Bool
+        }
+        var ids: [String] = []
+        while true {
+            let json: [UInt8]
+            do {
+                json = try await node.perform(
+                    .blob(.list(after: ids.last ?? "")), on: address, key: nil, onceWithin: nil)
+            } catch {
+                if case .refused(let refusal) = error, refusal.is(.actorNotFound) { return [] }
+                throw error
+            }
+            let page: Page = try node.decode(Page.self, from: json)
+            ids += page.blobs.map(\.id)
+            if !page.more { return ids }
+        }
+    }
+
+    /// Throws if the actor lacks a blob of a saved copy, which contains only the IDs of its blobs.
+    package func requireBlobs(of image: ActorImage) async throws(OperatorFailure) {
+        guard !acceptsDataLoss, !image.blobIDs.isEmpty else { return }
+        let present = Set(try await currentBlobIDs())
+        let missing: [String] = image.blobIDs.filter { !present.contains($0) }
+        guard !missing.isEmpty else { return }
+        let names: String = missing.prefix(10).joined(separator: ", ")
+        let others: String = missing.count > 10 ? " and \(missing.count - 10) more" : ""
+        throw .ended(
+            """
+            the saved copy of \(address) may refer to blobs that have since been deleted: \(names)\(others); \
+            restore a backup that contains them, and then pass this copy's name as --at, or pass \
+            --accept-data-loss to restore the copy without them
+            """)
     }
 
     /// Splits a database file into an item for the page count and one for each page, numbered from 1. An
@@ -242,6 +283,13 @@ package struct ActorRestore: Sendable {
         let pieces: [String] = try Self.pieces(of: image, for: scope)
         let replaced = ReplacedImages(of: address, writer: try await fetchStatus().writer, folder: folder)
         let outcome: Outcome = try await parkAndSave(in: replaced, for: scope, isUndo: isUndo)
+        do {
+            // The actor's code could delete a blob until the actor was parked.
+            try await requireBlobs(of: image)
+        } catch {
+            try await revert(outcome, in: replaced)
+            throw error
+        }
         for (number, piece) in pieces.enumerated() {
             // The last chunk completes the restore, so the blobs must precede it.
             if number == pieces.count - 1 { try await restoreBlobs(of: image) }
@@ -277,7 +325,7 @@ package struct ActorRestore: Sendable {
     /// Uploads the blobs that are in the backup but missing from the actor. Blobs created after the backup
     /// are kept, because queued messages and the image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
-        // A saved copy has no blobs.
+        // A saved copy has only the IDs of its blobs.
         guard let backupFile, let head = image.head else { return }
         do {
             let blobs = try BackupBlobs(of: head.id, inTables: backupFile.path)

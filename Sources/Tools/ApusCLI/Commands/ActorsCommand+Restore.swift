@@ -33,7 +33,8 @@ extension ActorsCommand {
         @Flag(help: "Restore the copy that the last restore of this actor saved.")
         var undo = false
 
-        @Flag(help: "Restore the actor even if the backup may lack some of its changes.")
+        @Flag(
+            help: "Restore the actor even if the backup may lack changes, or a saved copy's blobs are gone.")
         var acceptDataLoss: Bool = false
 
         @Option(
@@ -67,12 +68,14 @@ extension ActorsCommand {
                 address: address, node: node, folder: try s3.folder(at: from),
                 operatorName: ManagementArguments.operatorName(attribution.by), reason: attribution.reason)
             restore.repeats = repeats
+            restore.acceptsDataLoss = acceptDataLoss
             var report = RestoredActorReport(kind: address.kind.name, key: address.key.parts)
             let (image, source) = try await loadImage(with: &restore, noting: &report)
             let scope: ActorImage.Scope = try await restore.scope(for: image)
             report.scope = scope.rawValue
             report.plan = image.summary(of: scope)
             if !common.json { Console.print(["\(address) in \(source):"] + report.plan.map { "  " + $0 }) }
+            try await restore.requireBlobs(of: image)
             let work = RevivedWork(in: image)
             let needsRepeat: Bool = scope == .whole && !work.isEmpty
             guard yes, !preview else {

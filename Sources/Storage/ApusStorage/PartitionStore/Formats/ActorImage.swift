@@ -44,13 +44,16 @@ package struct ActorImage: Hashable, Sendable {
     /// The ID of the item that exempts the actor from its kind's retention policy. Images include no other
     /// `.retention` item.
     package static let retentionExemptionID: [UInt8] = [2]
-    private static let version: UInt8 = 1
+    /// Version 2 adds `blobIDs`. Only a saved copy uses it, so nodes receive version 1.
+    private static let version: UInt8 = 2
     package static let chunkBytes = 1 << 20
 
     /// The actor's row, which only the first chunk contains.
     package var head: Head?
     package var items: [Item] = []
     package var isLast = true
+    /// The blobs that the actor had when a restore saved this copy. Release 0.11 and earlier recorded none.
+    package var blobIDs: [String] = []
 
     /// Creates an empty image, which represents an actor that does not exist.
     package init() {}
@@ -126,7 +129,7 @@ package struct ActorImage: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version)
+        var writer = ByteWriter(version: blobIDs.isEmpty ? 1 : Self.version)
         writer.bool(isLast)
         writer.optional(head) { writer, head in
             writer.varint(head.id.rawValue)
@@ -139,13 +142,17 @@ package struct ActorImage: Hashable, Sendable {
             writer.blob(item.id)
             writer.blob(item.body)
         }
+        if !blobIDs.isEmpty {
+            writer.varint(blobIDs.count)
+            for id in blobIDs { writer.string(id) }
+        }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorImage {
         var reader = ByteReader(bytes)
         var image = ActorImage()
-        try reader.checkVersion(of: "actor image", newest: version)
+        let version = try reader.checkVersion(of: "actor image", newest: Self.version)
         image.isLast = try reader.bool()
         image.head = try reader.optional { reader throws(WireError) in
             Head(
@@ -159,6 +166,11 @@ package struct ActorImage: Hashable, Sendable {
                 throw .unknown(what: "item space of an image", value: UInt64(raw))
             }
             image.items.append(Item(space, id: try reader.blob(), body: try reader.blob()))
+        }
+        if version > 1 {
+            for _ in 0..<(try reader.count("blobs", limit: bytes.count)) {
+                image.blobIDs.append(try reader.string())
+            }
         }
         try reader.finish()
         return image
