@@ -18,6 +18,16 @@ struct Version10GoldenTests {
         #expect(try RunRecord.decode(earlier) == run.withEarlierRules)
         #expect(run.withEarlierRules.encoded() == earlier)
     }
+
+    @Test("A run record with the earlier rules and no later member has a version that release 0.11 accepts")
+    func runRecordWithEarlierRules() throws {
+        var run = RunRecord(status: .completed, since: 9, startedAt: 8).withEarlierRules
+        #expect(run.encoded() == [9, 9, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 19))
+        #expect(try RunRecord.decode(run.encoded()) == run)
+        run.diagnosis.step = "s"
+        #expect(run.encoded().first == 10)
+        #expect(try RunRecord.decode(run.encoded()) == run)
+    }
 }
 
 extension RunRecord {

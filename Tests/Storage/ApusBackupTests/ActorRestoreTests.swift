@@ -283,18 +283,18 @@ final class ActorRestoreTests {
         try await sendToDepot(.action("take", input: Payload("0")))
         if isOfRollback {
             try await performRequest(.action("releases", input: .null))
-            try await awaitEntry { $0.operation.kind == .next }
+            try await awaitEntry { $0.operation.kind == .call && !$0.operation.isOpen }
         }
         try await sendToDepot(.steer(Steering(.park(reason: "closed"))))
         let cancel = ActorRequest.Operation.steer(Steering(.cancel(rollback: true)))
         try await performRequest(isOfRollback ? cancel : .action("releases", input: .null))
         try await awaitEntry { $0.operation.kind == .call && $0.operation.isOpen }
         let image = try await backUp()
-        try await performRequest(.destroy)
+        try await performRequest(.delete(CommandCondition(options: [.noRollback, .abandon])))
         try await sendToDepot(.steer(Steering(.release)))
         try await apply(image)
         if !isOfRollback {
-            try await awaitEntry { $0.operation.kind == .next }
+            try await awaitEntry { $0.operation.kind == .call && !$0.operation.isOpen }
             try await performRequest(cancel)
         }
         _ = try? await performRequest(.awaitRun)

@@ -115,9 +115,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
-    /// - Parameter work: Identifies the run's operation that has sent the message. Like a deduplication key, it
-    ///   distinguishes messages with equal bodies. A client's idempotency key does not, because a message that
-    ///   is sent again after a restore has a new one.
+    /// - Parameter work: Identifies the run's operation that has sent the message. Like a deduplication key,
+    ///   it distinguishes messages with equal bodies. A client's idempotency key does not, because a message
+    ///   that is sent again after a restore has a new one.
     func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]? = nil, work: String? = nil,
         origin: UInt64? = nil, failure: DeliveryFailure? = nil, _ host: any TurnHost

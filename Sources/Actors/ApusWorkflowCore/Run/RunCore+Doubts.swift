@@ -25,17 +25,4 @@ extension RunCore {
         step.recordFailure(FailureRecord(type: FailureRecord.recovered, message: note), at: time)
         return recordRetry(step, as: ticket, at: time)
     }
-
-    /// Lets a rollback send its expired key again, and returns the entry to store. Close its step first.
-    package mutating func renewKey(
-        ofRollback node: Node, noting note: FailureRecord, at time: Timestamp
-    )
-        -> HistoryEntry?
-    {
-        guard case .rollback(var status, let attempts, _, _)? = history.recordedOperation(at: node) else {
-            return nil
-        }
-        if status.isPending { status = .retrying(at: time.rawValue, interruptions: attempts) }
-        return history.setRollback(node, to: status, noting: note, startsOver: true, at: time.rawValue)
-    }
 }

@@ -163,19 +163,14 @@ extension RunCore {
             // The attempt was too young to be recorded, and began after the preceding operation of its
             // branch.
             step.startedAt = history.replayTime(in: history.branch(of: step.scope))
-            if step.isRollback { step.startedAt = max(step.startedAt, dueTime(ofRollback: step.node)) }
+            if step.isRollback {
+                let earliest: UInt64 = RollbackKeyAge.earliestAttempt(of: step.node, in: history, of: record)
+                step.startedAt = max(step.startedAt, earliest)
+            }
         }
         step.attemptStartedAt = time.rawValue
         step.recordFailure(Self.crashFailure(during: step.attempts), at: time)
         steps[ticket] = step
-    }
-
-    /// Returns a time before which a rollback had no attempt. A command can start it days after its step.
-    private func dueTime(ofRollback node: Node) -> UInt64 {
-        guard let entry = history.entry(at: node) else { return 0 }
-        guard entry.operation == .unstartedRollback else { return entry.recordedAt }
-        let command: CommandRecord? = record.recentCommands.first { $0.command == record.failure?.type }
-        return command?.time ?? 0
     }
 
     /// After too many consecutive crashes, records them and returns `.quarantine`. Returns nil if the step

@@ -131,7 +131,13 @@ package struct RunRecord: Hashable, Sendable {
     private var encodingVersion: UInt8 {
         if deferredCancellation != nil || isReversibleChild { return 19 }
         if firstCountedEntry != nil || isBeingDestroyed { return 18 }
-        return needsVersion17 ? 17 : 16
+        if needsVersion17 { return 17 }
+        // Release 0.11 rejects a record above version 10 that has neither the marker nor a later member.
+        let hasLaterMember: Bool =
+            rollbackRetryTime != nil || linkedChildCount > 0 || isReopenedAfterCancellation
+            || lastOwedRollback > 0 || lastAcceptedInput > 0 || isStalledByInput
+        if !hasEarlierRules || hasLaterMember { return 16 }
+        return diagnosis.isEmpty ? 9 : 10
     }
 
     package func encoded() -> [UInt8] {
@@ -161,6 +167,8 @@ package struct RunRecord: Hashable, Sendable {
         writer.varint(openOperations.count)
         for operation in openOperations { operation.write(to: &writer) }
         links.write(to: &writer)
+        if version == 10 { diagnosis.write(to: &writer) }
+        guard version > 10 else { return writer.bytes }
         writer.bool(isReopenedAfterCancellation)
         writer.varint(owedRollbackCount)
         writer.varint(lastOwedRollback)

@@ -161,6 +161,7 @@ struct LimitPageTests {
             Limit(
                 "Size of a result over HTTP or in `apus sql`", bytes: DatabaseLimits.externalResultBytesMax),
             Limit("One value or row", bytes: limits.valueBytesMax),
+            Limit("Digits of a `Decimal` in a numeric column or in SQL arithmetic", 15),
             Limit("Duration of a statement", limits.statementTimeout ?? .zero),
             Limit("Duration of a migration", DatabaseLimits.migrationTimeout),
             Limit("Memory of a transaction", bytes: limits.memoryBytesMax),

@@ -154,7 +154,8 @@ struct RollbackLedger {
     func renewKeys(of nodes: [Node], noting decision: String) {
         let note = FailureRecord(type: FailureRecord.recovered, message: decision)
         for node in nodes {
-            guard let entry = shared.core.renewKey(ofRollback: node, noting: note, at: host.now) else {
+            let now: Timestamp = host.now
+            guard let entry = RollbackKeyAge.renew(node, noting: note, at: now, in: &shared.core) else {
                 continue
             }
             host.addToCommit([TurnOperation(entry)])
