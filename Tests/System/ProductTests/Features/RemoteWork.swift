@@ -11,7 +11,8 @@ import NIOCore
 /// lease must be valid.
 struct RemoteWork {
     enum Operation: Codable {
-        /// Enqueues a job with one remote step, and starts a worker.
+        /// Enqueues a job with a remote step, and starts a worker. If the ID is odd, a short step precedes
+        /// that step, and its worker asks for the next job.
         case job(Int)
         /// Starts a waiting step on a worker whose stream then closes. The lease lasts for days.
         case start
@@ -26,6 +27,7 @@ struct RemoteWork {
     private var isUsed = false
 
     private static let list = "RemoteWork"
+    private static let shortInput = -1
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
@@ -71,11 +73,18 @@ struct RemoteWork {
             }
             return text
         }
-        guard let lease = Lease(offer) else {
+        guard var lease = Lease(offer) else {
             throw Violation("a waiting step is offered to a worker", offer)
         }
         let response = try await post("start", lease, "", actor)
         try verify(response.status == 200, "an offer can be started", response.text)
+        if Payload(response.text)["output"]?["input"]?.text == "\(Self.shortInput)" {
+            guard let next = try await finishAskingForNext(lease, actor) else {
+                try await actor.deployment.settle()
+                return try await start(actor)
+            }
+            lease = next
+        }
         leases.append(lease)
         if let id = Payload(response.text)["output"]?["checkpoint"]?["id"]?.string {
             let read = try await post("blob", lease, #","op":"read","id":"\#(id)""#, actor)
@@ -83,6 +92,19 @@ struct RemoteWork {
         }
         let blob = try await storeBlob(lease, actor)
         try await send("beat", lease, #","leaseMs":864000000,"checkpoint":\#(blob)"#, actor)
+    }
+
+    /// Finishes a job, and returns the lease of the next job if the node has started it.
+    private func finishAskingForNext(_ lease: Lease, _ actor: TestActor) async throws -> Lease? {
+        let members = #","output":0,"next":true"#
+        let response = try await post("finish", lease, members, actor)
+        try verify(response.status == 200, "a started job can finish", response.text)
+        let next = Payload(response.text)["output"]?["next"]?["lease"]?.string
+        let repeated = try await post("finish", lease, members, actor)
+        try verify(
+            Payload(repeated.text)["output"]?["next"]?["lease"]?.string == next,
+            "a repeated finish returns the same next job", "\(response.text), then \(repeated.text)")
+        return next.flatMap { Lease($0) }
     }
 
     /// Stores a blob over the HTTP route or the action, in turn, and returns its reference.
@@ -136,8 +158,10 @@ struct RemoteWork {
     }
 
     static func run(_ id: Int, _ workflow: inout Workflow<Subject>) async throws -> Int {
-        try await workflow.step(
-            "remote", on: RemoteTask<Int, Int>(workflow.key.parts[0]), input: id,
+        let task = RemoteTask<Int, Int>(workflow.key.parts[0])
+        if !id.isMultiple(of: 2) { _ = try await workflow.step("short", on: task, input: shortInput) }
+        return try await workflow.step(
+            "remote", on: task, input: id,
             limit: id.isMultiple(of: 2) ? .concurrency("jobs/\(workflow.key.parts[0])", 1) : nil,
             commit: { $0.append($1, to: list) })
     }
