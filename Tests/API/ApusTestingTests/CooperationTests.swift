@@ -18,8 +18,10 @@ private struct Ledger: DurableActor {
         let add = Action<String, NoOutput>(formerly: "append", access: .internal) { turn, line in
             turn.state.lines.append(line)
         }
-        let addKey = AsyncAction<NoInput, NoOutput>(access: .internal) { context in
-            try await context.turn { $0.state.lines.append(context.idempotencyKey) }
+        // A crash after the turn would fail an action that is not idempotent.
+        let addKey = AsyncAction<NoInput, NoOutput>(access: .internal, idempotent: true) { context in
+            let key = context.idempotencyKey
+            try await context.turn { if !$0.state.lines.contains(key) { $0.state.lines.append(key) } }
         }
         let plan = Action<NoInput, NoOutput> { turn in turn.schedule(after: .hours(1)) { $0.addKey() } }
     }
