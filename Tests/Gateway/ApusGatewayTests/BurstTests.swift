@@ -69,11 +69,18 @@ import Testing
         configuration.session.burstBytesMax = 1
         try await RunningGateway.with(configuration) { running in
             let socket = try await RawWebSocket(running)
+            let changes: String = ClientWire.changesEvent
+            try await socket.send(.subscribe(id: 4, counter("a"), event: changes))
+            #expect(try await socket.takeFrame() == .subscribed(id: 4))
             try await socket.connection.stopReading()
             try await socket.send(.request(id: 1, Self.hold), .request(id: 2, Self.hold))
             await running.service.waitForRequests(2)
             // The first reply exceeds the socket's buffers.
             running.service.completePending(.success(.output(Self.text(bytes: 8 << 20))))
+            // The gateway pauses the subscription at this event, after it has handled both replies. An
+            // earlier read could make room for the second.
+            running.service.broadcast(changes, of: counter("a"), Payload("1"), at: "1.1")
+            while running.service.subscriptionCount == 1 { await Task.yield() }
             try await socket.connection.resumeReading()
             _ = try await socket.take()
             guard case .error(_, let error) = try await socket.takeFrame() else {
