@@ -94,12 +94,12 @@ final class BenchCluster {
     private(set) var members: [Member] = []
     private let token: String
 
-    /// Bootstraps a cluster and waits until it is fully replicated. `settings` is the body of `POST
-    /// /cluster/init`. The published results are for two replicas.
-    init(size: Int, journalBytesMax: Int? = nil, settings: String = #"{"replicationFactor":2}"#) throws {
+    /// Bootstraps a cluster with a replica of each partition on every node, and waits until it is fully
+    /// replicated. Three nodes therefore have the default settings.
+    init(size: Int, journalBytesMax: Int? = nil, partitions: Int = 256) throws {
         let first = try Self.member(in: directory, 0)
         try first.start(journalBytesMax: journalBytesMax)
-        _ = try first.administer("init", settings)
+        _ = try first.administer("init", #"{"partitions":\#(partitions),"replicationFactor":\#(size)}"#)
         members = [first]
         var made: String?
         try Self.wait("a token") {

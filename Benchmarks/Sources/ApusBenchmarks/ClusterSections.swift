@@ -1,6 +1,6 @@
 import Foundation
 
-/// Measures three local node processes with a replication factor of 2 and TLS. The nodes generate the
+/// Measures three local node processes with three replicas and TLS. The nodes generate the
 /// requests themselves, and forward two thirds of them.
 extension Sections {
     @Sendable static func cluster() async throws -> [BenchResult] {
@@ -63,7 +63,7 @@ extension Sections {
         let metrics = [
             BenchResult(
                 "replicated durable steps/s, 1,000 runs of 10", median, "steps/s",
-                beside: (1_000_000 / raw * 256, "2 x 256 steps per raw 64 KiB commit")),
+                beside: (1_000_000 / raw * 512 / 3, "3 raw 64 KiB commits for 512 steps")),
             BenchResult("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
             BenchResult("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
             BenchResult(

@@ -19,8 +19,7 @@ enum PartitionGrowth {
         var clusters: [BenchCluster] = []
         defer { for cluster in clusters { cluster.end() } }
         for size in [usual, large] {
-            let settings: String = #"{"partitions":\#(size),"replicationFactor":1}"#
-            clusters.append(try BenchCluster(size: 1, settings: settings))
+            clusters.append(try BenchCluster(size: 1, partitions: size))
         }
         // Create the files and the actors first. That cost occurs once, and depends on the file system.
         for cluster in clusters { try cluster.waitUntilApplied() }

@@ -16,7 +16,7 @@ struct Napper: DurableActor {
 extension Sections {
     private static let clients = 32
 
-    /// Single requests over HTTP to the owner, in a cluster of three processes with two replicas.
+    /// Single requests over HTTP to the owner, in a cluster of three processes with three replicas.
     @Sendable static func writes() async throws -> [BenchResult] {
         let cluster = try BenchCluster(size: 3)
         defer { cluster.end() }
