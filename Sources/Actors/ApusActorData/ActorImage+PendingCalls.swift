@@ -72,7 +72,8 @@ private struct PendingCalls {
 
     /// Whether a call has a rollback, and the code will not send the call again.
     private func awaitsRollback(_ call: HistoryPath) -> Bool {
-        guard let rollback = operations[HistoryPath(call.components + [.iteration(0)])] else { return false }
+        let path: HistoryPath = HistoryPath(call.components + [WorkflowCore.rollbackComponent])
+        guard let rollback = operations[path] else { return false }
         if isRunOver || rollback != .unstartedRollback { return true }
         return call.prefixes.contains { [.join, .race].contains(operations[$0]?.kind) }
     }

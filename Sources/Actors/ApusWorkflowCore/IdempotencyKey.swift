@@ -21,6 +21,11 @@ package enum StableNames {
         writer.varint(count)
         return XXH64.hash(writer.bytes, seed: 0x7365_6564)
     }
+
+    /// Returns the hash by which a receiver recognizes work that a restored or recovered run repeats.
+    package static func workHash(run: [UInt8], path: HistoryPath, argument: [UInt8]) -> UInt64 {
+        seed(run: run, path: path, count: XXH64.hash(argument))
+    }
 }
 
 extension HistoryEntry {

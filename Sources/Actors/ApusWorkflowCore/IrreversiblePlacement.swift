@@ -21,9 +21,7 @@ package enum IrreversiblePlacement {
         if core.record.isReversibleChild { return .reversibleChild }
         let history: WorkflowCore = core.history
         let scopes: [Node] = history.ancestors(of: step)
-        if let scope = scopes.first, let obstacle = deadlineOrRace(around: scope, in: core) {
-            return obstacle
-        }
+        if let obstacle = deadlineOrRace(among: scopes, in: core) { return obstacle }
         var isInBranch: Bool = false
         var earlier: [Node] = []
         var awaited: [Node] = []
@@ -47,8 +45,11 @@ package enum IrreversiblePlacement {
     /// Returns the innermost deadline or race that contains a scope. The code after it treats
     /// the work of a late body or of a loser as reversed.
     package static func deadlineOrRace(around scope: Node, in core: borrowing RunCore) -> Obstacle? {
+        deadlineOrRace(among: [scope] + core.history.ancestors(of: scope), in: core)
+    }
+
+    private static func deadlineOrRace(among scopes: [Node], in core: borrowing RunCore) -> Obstacle? {
         let history: WorkflowCore = core.history
-        let scopes: [Node] = [scope] + history.ancestors(of: scope)
         for (inner, outer) in zip(scopes, scopes.dropFirst()) {
             switch history.form(of: inner) {
             case .deadlineBody: return .deadline(history.path(of: outer))

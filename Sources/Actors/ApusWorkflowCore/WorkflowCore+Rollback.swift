@@ -10,7 +10,7 @@ extension WorkflowCore {
     /// Adds a compensation node to a step.
     package mutating func addRollback(to step: Node) -> Node { enter(Self.rollbackComponent, of: step) }
 
-    static let rollbackComponent = PathComponent.iteration(0)
+    package static let rollbackComponent = PathComponent.iteration(0)
 
     /// The pending compensations of a scope, in the order in which their steps have completed. They exclude
     /// the deferred ones, for which a failed scope does not wait.

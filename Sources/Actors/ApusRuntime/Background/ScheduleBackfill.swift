@@ -55,8 +55,6 @@ final class ScheduleBackfill: BackgroundTask {
     private let shard: Shard
     /// The start of each declaration, by `Schedule.startItemID`; nil until the partition's items are read.
     private var starts: [[UInt8]: Timestamp]?
-    /// Changes that are deferred until the first actor exists, so that an empty partition needs no file.
-    private var pendingStartChanges: [TurnOperation] = []
     /// Whether `starts` has exactly the declarations of this owner's code.
     private var hasUpdatedStarts: Bool = false
     var nextScan: UInt64?
@@ -107,27 +105,22 @@ final class ScheduleBackfill: BackgroundTask {
         guard !hasUpdatedStarts else { return }
         let stored: [[UInt8]: Timestamp] = try loadStarts()
         var current: [[UInt8]: Timestamp] = [:]
+        var changes: [TurnOperation] = []
         for kind in kinds {
             for declaration in kind.declaredSchedules {
                 let id: [UInt8] = declaration.startItemID(kind: kind.name)
                 let start: Timestamp = stored[id] ?? partition.now(shard.reading)
                 current[id] = start
                 guard stored[id] == nil else { continue }
-                pendingStartChanges.append(.put(.schedule, id: id, RetentionItem.encode(start.rawValue)))
+                changes.append(.put(.schedule, id: id, RetentionItem.encode(start.rawValue)))
             }
         }
         for id in stored.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) where current[id] == nil {
-            pendingStartChanges.append(.delete(.schedule, id: id))
+            changes.append(.delete(.schedule, id: id))
         }
         starts = current
         hasUpdatedStarts = true
-        if partition.position > .zero { storeStarts() }
-    }
-
-    /// Writes the deferred changes of the starts. Call this after creating an actor.
-    func storeStarts() {
-        guard !pendingStartChanges.isEmpty else { return }
-        partition.record(exchange(&pendingStartChanges, with: []).map(TurnOperation.ofPartition))
+        partition.walker.store(changes)
     }
 
     func begin() throws -> Cursor? {

@@ -12,6 +12,7 @@ final class Walker {
     /// The walk that has waited longest is first.
     private var walks: [any AnyWalk]
     private var lastStepTime: UInt64 = 0
+    private var deferredChanges: [TurnOperation] = []
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
@@ -56,6 +57,19 @@ final class Walker {
     func backfillAttributes() {
         attributes.requestScan()
         armTimer()
+    }
+
+    /// Records changes of the partition's own items. An empty partition defers them until its first actor
+    /// exists, so that it needs no file.
+    func store(_ changes: [TurnOperation]) {
+        deferredChanges += changes
+        if partition.position > .zero { storeDeferredChanges() }
+    }
+
+    /// Call this after creating an actor.
+    func storeDeferredChanges() {
+        guard !deferredChanges.isEmpty else { return }
+        partition.record(exchange(&deferredChanges, with: []).map(TurnOperation.ofPartition))
     }
 
     /// Call this after changing the due time of a task outside its step.

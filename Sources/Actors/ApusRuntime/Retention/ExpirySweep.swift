@@ -23,8 +23,6 @@ final class ExpirySweep: BackgroundTask {
     private let shard: Shard
     /// The expiry rule of each kind; nil until the partition's items are read.
     private var rules: [String: ExpiryRule]?
-    /// Rule changes that are deferred until the first actor exists, so that an empty partition needs no file.
-    private var pendingRuleChanges: [TurnOperation] = []
     private var upcomingExpiries = TimerCore<ActorID>()
     /// The horizon of the scan in progress.
     private var scanHorizon: UInt64 = 0
@@ -83,16 +81,8 @@ final class ExpirySweep: BackgroundTask {
                 ExpiryRule(kind: $0, trackingStart: start, partition: partition.id, store: shard.store)
             }
         }
-        pendingRuleChanges = changes
-        if partition.position > .zero { storeRules() }
+        partition.walker.store(changes)
         return rules
-    }
-
-    /// Writes the deferred rule changes. Call this after creating an actor.
-    func storeRules() {
-        if !pendingRuleChanges.isEmpty {
-            partition.record(exchange(&pendingRuleChanges, with: []).map(TurnOperation.ofPartition))
-        }
     }
 
     // MARK: Deciding

@@ -302,10 +302,7 @@ struct PlanText {
         abridged(messages.map { "\($0.number) in \"\($0.queue)\"" })
     }
 
-    static func abridged(_ names: [String]) -> String {
-        let first: String = names.prefix(listedMax).joined(separator: ", ")
-        return names.count > listedMax ? "\(first) and \(names.count - listedMax) more" : first
-    }
+    static func abridged(_ names: [String]) -> String { names.abridged(to: listedMax) }
 }
 
 extension ActorKindDefinition {

@@ -246,8 +246,7 @@ final class ActorDirectory {
         if actor.slot.actor == nil { occupySlot(with: actor) }
         register(actor)
         recentlyCreated.append(actor.id)
-        partition.walker.expiry.storeRules()
-        partition.walker.declarations.storeStarts()
+        partition.walker.storeDeferredChanges()
         shard.counters.creations += 1
     }
 

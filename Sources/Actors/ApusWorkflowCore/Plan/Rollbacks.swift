@@ -53,6 +53,11 @@ package struct Rollbacks {
         }
     }
 
+    /// Returns the rollbacks whose expired keys a command sends again, because it names them.
+    package func withExpiredKey(namedIn names: [String]) -> [Node] {
+        withExpiredKey.filter { reference(to: $0).isNamed(in: names) }
+    }
+
     /// Whether a rollback of the whole run, and not only of a part of it, has had an attempt.
     package var haveBegunForRun: Bool {
         all.contains { hasBeenAttempted($0) && !history.isCaught($0.index, besides: []) }

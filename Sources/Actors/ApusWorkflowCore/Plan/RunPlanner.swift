@@ -135,8 +135,8 @@ struct RunPlanner {
 
     private func recover(by person: String, repeating names: [String]) -> RunPlan {
         var plan = RunPlan(awaited: rollbacks.failed.filter(rollbacks.canReplay).map(rollbacks.reference))
-        let blocked: [Node] = rollbacks.withExpiredKey.filter(rollbacks.isPending)
-        plan.awaited += blocked.map(rollbacks.reference).filter { $0.isNamed(in: names) }
+        let resumed: [Node] = rollbacks.withExpiredKey(namedIn: names).filter(rollbacks.isPending)
+        plan.awaited += resumed.map(rollbacks.reference)
         plan.owed = run.allOwed.map(\.rollback).filter { !rollbacks.canRetry($0) }
         if run.record.status == .stalled {
             let author: String = person.isEmpty ? "an operator" : person

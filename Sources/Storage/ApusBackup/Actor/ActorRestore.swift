@@ -211,11 +211,10 @@ package struct ActorRestore: Sendable {
         let present = Set(try await currentBlobIDs())
         let missing: [String] = image.blobIDs.filter { !present.contains($0) }
         guard !missing.isEmpty else { return }
-        let names: String = missing.prefix(10).joined(separator: ", ")
-        let others: String = missing.count > 10 ? " and \(missing.count - 10) more" : ""
+        let names: String = missing.abridged(to: 10)
         throw .ended(
             """
-            the saved copy of \(address) may refer to blobs that have since been deleted: \(names)\(others); \
+            the saved copy of \(address) may refer to blobs that have since been deleted: \(names); \
             restore a backup that contains them, and then pass this copy's name as --at, or pass \
             --accept-data-loss to restore the copy without them
             """)

@@ -198,7 +198,7 @@ struct RecoveryCommands {
 
     /// The rollbacks whose expired keys the request sends again.
     private var repeatedRollbacks: [WorkflowCore.Node] {
-        rollbacks.withExpiredKey.filter { rollbacks.reference(to: $0).isNamed(in: request.steering.repeats) }
+        rollbacks.withExpiredKey(namedIn: request.steering.repeats)
     }
 
     private func renewKeys(of nodes: [WorkflowCore.Node]) {
@@ -208,14 +208,14 @@ struct RecoveryCommands {
     // MARK: Describing the outcome
 
     private func consequences(of plan: RunPlan) -> String {
-        let expired: [RollbackReference] = rollbacks.withExpiredKey.map(rollbacks.reference)
-        let names: [String] = request.steering.repeats
+        let named: [WorkflowCore.Node] = repeatedRollbacks
+        let others: [WorkflowCore.Node] = rollbacks.withExpiredKey.filter { !named.contains($0) }
         let repeated: String? = PlanText.clause(
             "these rollbacks \(will) send an expired key again, and may take effect twice",
-            expired.filter { $0.isNamed(in: names) }.map(\.path))
+            named.map(rollbacks.reference).map(\.path))
         let withheld: String? = PlanText.clause(
             "these rollbacks do not send their expired key unless --repeat names them",
-            expired.filter { !$0.isNamed(in: names) }.map(\.path))
+            others.map(rollbacks.reference).map(\.path))
         return PlanText.joined([repeated, withheld]) + PlanText(plan).recoveryConsequences
     }
 

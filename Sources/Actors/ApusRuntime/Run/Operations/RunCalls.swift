@@ -187,11 +187,9 @@ struct RunCalls {
         return message
     }
 
-    /// Returns the hash by which the receiver recognizes work that a restored or recovered run repeats.
     private func workHash(of argument: [UInt8], at node: Node, in scope: Node) -> UInt64 {
-        StableNames.seed(
-            run: recorder.executionName(in: scope), path: recorder.path(of: node), count: XXH64.hash(argument)
-        )
+        StableNames.workHash(
+            run: recorder.executionName(in: scope), path: recorder.path(of: node), argument: argument)
     }
 
     /// Adds a message to the outbox. While the outbox is full, tries again periodically.

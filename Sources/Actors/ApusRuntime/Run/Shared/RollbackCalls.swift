@@ -73,9 +73,8 @@ struct RollbackCalls {
         let request: SentMessage.Request? = content.storedCall
         var message: ActorMessage = host.message(content, to: target, in: recorder.traces.trace(at: rollback))
         let (run, digest, _) = shared.core.identity(ofStep: rollback, inRun: shared.name)
-        message.workHash = StableNames.seed(
-            run: digest.qualifying(run), path: recorder.path(of: call),
-            count: XXH64.hash(request?.argument ?? []))
+        message.workHash = StableNames.workHash(
+            run: digest.qualifying(run), path: recorder.path(of: call), argument: request?.argument ?? [])
         let posted = host.post(message)
         var sent: SentMessage = posted.message
         sent.request = request

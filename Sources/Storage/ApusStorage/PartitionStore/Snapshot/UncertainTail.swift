@@ -58,9 +58,7 @@ package struct UncertainTail: Encodable, Sendable {
     func warning(path: String) -> String? {
         guard let first = turns.first, let last = turns.last else { return nil }
         let actors: [String] = Set(turns.compactMap(\.actor)).sorted()
-        var names: String =
-            actors.isEmpty ? "none" : actors.prefix(Self.loggedActorsMax).joined(separator: ", ")
-        if actors.count > Self.loggedActorsMax { names += " and \(actors.count - Self.loggedActorsMax) more" }
+        let names: String = actors.isEmpty ? "none" : actors.abridged(to: Self.loggedActorsMax)
         return """
             partition \(partition) continued without this node's last changes, from \(first.time) to \
             \(last.time) (actors: \(names)); they were not acknowledged, unless another node's disk was \
