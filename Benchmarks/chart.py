@@ -5,7 +5,7 @@ from html import escape
 from pathlib import Path
 
 PAGE: Path = Path(__file__).resolve().parents[1] / "docs/reference/performance.md"
-LABEL_WIDTH: int = 190
+LABEL_WIDTH: int = 290
 PANEL_WIDTH: int = 300
 LONGEST_BAR: int = 230
 HEADER_HEIGHT: int = 66
@@ -24,7 +24,7 @@ def read_workloads(page: str) -> list[Workload]:
     header, _, *rows = [line.strip("| ").split(" | ") for line in table.splitlines()]
     workloads: list[Workload] = []
     for column in (1, 2):
-        results = {row[0]: int(row[column].replace(",", "")) for row in rows}
+        results = {row[0].replace("`", ""): int(row[column].split()[0].replace(",", "")) for row in rows}
         workloads.append(Workload(header[column], results))
     return workloads
 
