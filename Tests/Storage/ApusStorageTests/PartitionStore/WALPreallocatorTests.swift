@@ -1,4 +1,5 @@
 import ApusBase
+import FaultyDisk
 import Foundation
 import Testing
 
@@ -35,6 +36,28 @@ import Testing
             #expect(crashed.logEnd(of: PartitionID(0)).position.rawValue == UInt64(round * 50 + 26))
             try crashed.close()
             configuration.directory = scratch.subpath("data")
+        }
+    }
+
+    @Test("A power failure while a truncated log is preallocated leaves a valid log (D15)")
+    func powerFailureAfterTruncationLeavesValidLog() throws {
+        for seed in UInt64(0)..<64 {
+            let disk = FaultyDisk()
+            let path = disk.root + "/journal.db"
+            try JournalDatabase.create(path: path)
+            do {
+                let journal = try JournalDatabase(path: path, pagesMax: nil, logStep: 64 << 10)
+                try StoreFile.syncDirectory(disk.root)
+                try journal.append([1], sequence: 1, deletingThrough: nil)
+                try journal.truncateWAL()
+                // The first write of zeros succeeds, but is never synced.
+                disk.failAll(after: 1)
+                #expect(throws: StoreError.self) { try journal.preallocateWAL() }
+            }
+            disk.crash(seed: seed)
+            disk.heal()
+            let journal = try RecoveredJournal.open(directory: disk.root, configuration: .test(disk.root))
+            #expect(try journal.row(1) == [1], "seed \(seed)")
         }
     }
 

@@ -21,9 +21,13 @@ struct WALPreallocator {
         size = try Self.withFile(path) { (_, size) throws(StoreError) in size }
     }
 
-    /// Rereads the file size after SQLite has changed it.
+    /// Syncs and rereads the file size after SQLite has truncated the log, which it does without a sync. A
+    /// power failure could otherwise undo the truncation, but keep later zeros in place of the old header.
     mutating func refreshSize() throws(StoreError) {
-        size = try Self.withFile(path) { (_, size) throws(StoreError) in size }
+        size = try Self.withFile(path) { (descriptor, size) throws(StoreError) in
+            try StoreFile.sync(descriptor, path: path)
+            return size
+        }
     }
 
     /// Returns whether fewer than `stepBytes / 2` preallocated bytes remain.
