@@ -81,7 +81,8 @@ private final class ShippingNode {
     }
 
     func write(
-        _ index: Int, at second: UInt64, _ extra: TurnOperation? = nil, flushes: Bool = true
+        _ index: Int, at second: UInt64, _ extra: TurnOperation? = nil, flushes: Bool = true,
+        clock reading: UInt64? = nil
     ) async throws {
         var body = TurnBody(actor: nil)
         body.append(.ofPartition(.put(.call, id: TurnOperation.itemID(second), [0])))
@@ -102,7 +103,7 @@ private final class ShippingNode {
             return store.appliedPosition(of: partition) == position
         }
         backup?.tap.commit(partition, through: position)
-        setClock(to: second)
+        setClock(to: reading ?? second)
         if flushes { try await flush() }
     }
 
@@ -232,6 +233,15 @@ struct ContinuousBackupTests {
         try await node.write(0, at: isSenderAhead ? 31 : 11, delete)
         #expect(try await node.restoredTimes(at: isSenderAhead ? 25 : 15) == [isSenderAhead ? [] : [10], []])
         #expect(try await node.restoredTimes().map(\.count) == [2, 1])
+    }
+
+    @Test("A restore is complete if an earlier record was uploaded after a later one")
+    func recordsMayBeUploadedOutOfOrder() async throws {
+        let node = try await ShippingNode()
+        node.checksShares = true
+        try await node.write(0, at: 30)
+        try await node.write(1, at: 20, clock: 30)
+        #expect(try await node.restoredTimes(at: 25) == [[], [20]])
     }
 
     @Test("W60: a base backup is skipped if it has a message whose sender stopped shipping")

@@ -34,7 +34,10 @@ struct SegmentQueue {
     }
 
     /// Stops reading for a partition once a mark shows how far its log must reach at the restore time.
-    mutating func didRead(_ mark: ShippingMark, of partition: Int) {
-        if mark.completeAt > time { undecided[partition] = nil }
+    ///
+    /// The mark of a required segment shows nothing, because it can count the records of an unread segment:
+    /// partitions commit independently, so an upload can have earlier records than the one before it.
+    mutating func didRead(_ mark: ShippingMark, of partition: Int, in segment: Segment.Name) {
+        if segment.start > time, mark.completeAt > time { undecided[partition] = nil }
     }
 }

@@ -217,7 +217,7 @@ package struct TimelineRestore: Sendable {
                 }
                 for (partition, mark) in segment.marks {
                     cut.expect(mark, of: partition)
-                    queue.didRead(mark, of: partition)
+                    queue.didRead(mark, of: partition, in: segment.name)
                 }
             }
             cut.advance()
