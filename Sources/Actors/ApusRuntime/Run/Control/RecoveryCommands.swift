@@ -208,14 +208,14 @@ struct RecoveryCommands {
     // MARK: Describing the outcome
 
     private func consequences(of plan: RunPlan) -> String {
-        let named: [WorkflowCore.Node] = repeatedRollbacks
-        let others: [WorkflowCore.Node] = rollbacks.withExpiredKey.filter { !named.contains($0) }
+        let expired: [RollbackReference] = rollbacks.withExpiredKey.map(rollbacks.reference)
+        let names: [String] = request.steering.repeats
         let repeated: String? = PlanText.clause(
             "these rollbacks \(will) send an expired key again, and may take effect twice",
-            named.map(rollbacks.reference).map(\.path))
+            expired.filter { $0.isNamed(in: names) }.map(\.path))
         let withheld: String? = PlanText.clause(
             "these rollbacks do not send their expired key unless --repeat names them",
-            others.map(rollbacks.reference).map(\.path))
+            expired.filter { !$0.isNamed(in: names) }.map(\.path))
         return PlanText.joined([repeated, withheld]) + PlanText(plan).recoveryConsequences
     }
 
