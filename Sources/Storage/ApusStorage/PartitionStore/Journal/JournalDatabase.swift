@@ -122,7 +122,7 @@ final class JournalDatabase {
         do { try connection.checkpoint(emptying: true) } catch {
             throw StoreError(error, what: Self.errorSubject, path: path)
         }
-        try preallocator.refreshSize()
+        try preallocator.syncTruncation()
     }
 
     func checkpoint() throws(StoreError) {

@@ -23,7 +23,7 @@ struct WALPreallocator {
 
     /// Syncs and rereads the file size after SQLite has truncated the log, which it does without a sync. A
     /// power failure could otherwise undo the truncation, but keep later zeros in place of the old header.
-    mutating func refreshSize() throws(StoreError) {
+    mutating func syncTruncation() throws(StoreError) {
         size = try Self.withFile(path) { (descriptor, size) throws(StoreError) in
             try StoreFile.sync(descriptor, path: path)
             return size
