@@ -74,6 +74,21 @@ extension ProcessTests {
             }
         }
 
+        @Test(
+            "The deploy check names an older scope with rollbacks, even if no run has failed in it")
+        func scopeWithRollbacksIsReported() async throws {
+            let release = try ReleasedFixture.named("0.7.0")
+            try await release.withArchive { fixture in
+                let program: String = try Programs.path(ReleasedFixture.program)
+                let backup: String = fixture.directory + "/base-backups/on-demand"
+                let arguments = ["verify", "--with", program, "--from", backup, "--kind", "trip"]
+                let check = try ChildProcess(
+                    Programs.path("apus"), arguments, environment: release.environment)
+                #expect(try await check.waitForExit(within: .seconds(240)) == .exited(0))
+                #expect(check.output.text.contains("\"booking\" has work with rollbacks"))
+            }
+        }
+
         @Test("The backup of a released cluster restores all of its data into a new cluster")
         func releasedClusterBackupIsRestored() async throws {
             let release = try ReleasedFixture.named("0.8.0")

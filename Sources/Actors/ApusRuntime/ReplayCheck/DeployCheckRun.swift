@@ -60,6 +60,10 @@ struct DeployCheckRun {
                     if let kind = kinds.first(where: { $0.name == actor.address.kind.name }) {
                         found += InterruptedActions(of: actor.id, in: file).findings(in: kind)
                     }
+                    if !file.version.supports(.branchRoles), check.isRollback != true {
+                        // The replay reports unreadable data.
+                        found += (try? ReversedScopes.findings(in: copy)) ?? []
+                    }
                     check.actorCount += 1
                     try add(found, of: actor.address) { try DeploySample(copy) }
                 }

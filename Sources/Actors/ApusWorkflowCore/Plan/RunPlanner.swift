@@ -441,7 +441,7 @@ struct RunPlanner {
 
 extension HistoryPath {
     /// The paths of the enclosing scopes, followed by this path.
-    var prefixes: [HistoryPath] { components.indices.map { HistoryPath(Array(components[...$0])) } }
+    package var prefixes: [HistoryPath] { components.indices.map { HistoryPath(Array(components[...$0])) } }
 }
 
 extension RunRecord {

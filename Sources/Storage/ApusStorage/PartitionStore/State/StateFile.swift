@@ -38,7 +38,7 @@ final class StateFile {
 
     /// The file's format version, stored as SQLite's `user_version`. It starts at 1, and is raised to the
     /// data directory's format version when the file is written.
-    private var version: Int
+    private(set) var version: Int
 
     /// The version of a new file.
     static let firstVersion = 1

@@ -12,6 +12,11 @@ package final class StateStoreCopy: Sendable {
     /// The last applied record.
     package var end: LogEnd { file.withLock { $0.appliedEnd } }
 
+    /// The format version of the deployment when it last wrote to the store.
+    package var version: FormatVersion {
+        FormatVersion(rawValue: UInt8(clamping: file.withLock { $0.version }))
+    }
+
     /// Returns a page of actors, in the order of their addresses.
     package func actors(limit: Int, after: ActorAddress?) throws(StoreError) -> [StoredActor] {
         try file.withLock { file throws(StoreError) in try file.actors(kind: nil, limit: limit, after: after)
