@@ -10,7 +10,7 @@ package enum IrreversiblePlacement {
         case reversibleChild
         /// The step is in a concurrent branch, and this operation before the fork has a pending rollback.
         case earlierRollback(HistoryPath)
-        /// The step's branch has awaited a condition, and this sibling's operation has a pending rollback.
+        /// The step's branch may have waited for this sibling's operation, which has a pending rollback.
         case siblingRollback(HistoryPath)
     }
 
@@ -28,7 +28,7 @@ package enum IrreversiblePlacement {
         for (inner, outer) in zip(scopes, scopes.dropFirst()) {
             if history.form(of: inner) == .branch {
                 isInBranch = true
-                awaited += rollbacks(awaitedBy: inner, of: outer, in: history)
+                awaited += rollbacks(awaitedBy: inner, of: outer, before: step, in: history)
             } else if isInBranch {
                 earlier += rollbacks(under: outer, besides: inner, in: history)
             }
@@ -67,7 +67,7 @@ package enum IrreversiblePlacement {
         var earlier: [Node] = history.rollbacks(under: scope)
         for (inner, outer) in zip(scopes, scopes.dropFirst()) {
             if history.form(of: inner) == .branch {
-                earlier += rollbacks(awaitedBy: inner, of: outer, in: history)
+                earlier += rollbacks(awaitedBy: inner, of: outer, before: scope, in: history)
             } else {
                 earlier += rollbacks(under: outer, besides: inner, in: history)
             }
@@ -77,17 +77,21 @@ package enum IrreversiblePlacement {
 
     /// Returns the pending rollbacks of the siblings for whose work a branch may have waited.
     ///
-    /// The history does not show what has met a condition. A branch counts as independent if it belongs to a
-    /// `forEach`, has reversible or final work of its own, or has awaited no condition.
-    private static func rollbacks(awaitedBy branch: Node, of fork: Node, in history: WorkflowCore) -> [Node] {
+    /// Any operation can wait for a sibling, such as a step that polls a service. A branch counts as
+    /// independent if it belongs to a `forEach`, has reversible or final work of its own, or has no operation
+    /// before `current`.
+    private static func rollbacks(
+        awaitedBy branch: Node, of fork: Node, before current: Node, in history: WorkflowCore
+    ) -> [Node] {
         let isOfForEach: Bool = history.items[Int(fork.index)].children[WorkflowCore.itemsComponent] != nil
         guard !isOfForEach, history.lastRollback(under: branch) == nil,
             history.lastRollback(under: fork) != nil
         else { return [] }
-        let operations: [HistoryOperation] = history.entries(under: history.path(of: branch)).map(\.operation)
+        let operations: [HistoryOperation] = history.entries(under: history.path(of: branch))
+            .filter { $0.sequence != history.sequence(of: current) }.map(\.operation)
         let hasFinalWork: Bool = operations.contains { $0 == .checkpoint || $0.hasIrreversibleResult }
-        let hasWaited: Bool = operations.contains { $0.kind == .wait }
-        return hasWaited && !hasFinalWork ? history.rollbacks(under: fork) : []
+        let mayHaveWaited: Bool = operations.contains { $0.kind.hasEffect || $0.kind.isWait }
+        return mayHaveWaited && !hasFinalWork ? history.rollbacks(under: fork) : []
     }
 
     /// Compares the counts first, so that each branch of a wide fork does not list the others' rollbacks.

@@ -15,6 +15,9 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
     /// Whether operations of this kind contain other operations.
     package var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
 
+    /// Whether operations of this kind wait for a time, a message or a condition.
+    var isWait: Bool { self == .sleep || self == .next || self == .wait }
+
     /// Whether operations of this kind change the actor or reach beyond it, and can have a rollback.
     package var hasEffect: Bool { self == .step || self == .turn || self == .call || self == .send }
 

@@ -150,6 +150,41 @@ struct IrreversibleTests {
     }
 
     @Test(
+        "A waiting cancellation or stop runs the turns that record the payment, and no later work",
+        arguments: [false, true], ["end", "debit", "step"])
+    func interruptionAwaitsRecord(isStop: Bool, sequel: String) throws {
+        let bank = Bank([Self.cents: [.isSlow]])
+        let body: @Sendable (inout Workflow<Payer>) async throws -> Void = { workflow in
+            try await workflow.payOut(Self.cents, at: bank)
+            try await workflow.turn("paid") { $0.state.deliveries += 1 }
+            try await workflow.turn("booked") { $0.state.deliveries += 1 }
+            if sequel == "end" { return }
+            if sequel == "step" { try await workflow.step("mail") {} }
+            if sequel == "debit" {
+                try await workflow.turn("next") {
+                    $0.state.credit -= 1
+                } rollback: {
+                    $0.state.credit += 1
+                }
+            }
+            try await workflow.turn("late") { $0.state.deliveries = 0 }
+        }
+        let billing = try Billing { workflow, _ in
+            guard isStop else { return try await body(&workflow) }
+            try await workflow.run("work", until: \.never) { try await body(&$0) }
+        }
+        if isStop {
+            try billing.node.send(#""stop""#, to: "never", of: Billing.payer)
+        } else {
+            try billing.send(.cancel(rollback: false))
+        }
+        bank.respond()
+        try billing.node.run(for: .seconds(1))
+        #expect(try billing.status == (isStop || sequel == "end" ? "completed" : "cancelled"))
+        #expect(try billing.state("deliveries") == Self.cents + 2 && billing.debited == Self.cents)
+    }
+
+    @Test(
         "A cancellation looks up an unknown outcome, and starts no attempt",
         arguments: [Bank.Behavior.losesResponse, .receivesLate, .isUnreachable], [false, true])
     func cancellationLooksUp(behavior: Bank.Behavior, isPaused: Bool) throws {
@@ -257,7 +292,7 @@ struct IrreversibleTests {
 
     @Test(
         "The run stalls where the result could not make the earlier work final",
-        arguments: ["race", "deadline", "concurrent branch", "another branch"])
+        arguments: ["race", "deadline", "concurrent branch"])
     func misplacedStepStalls(place: String) throws {
         let bank = Bank()
         let billing = try Billing { workflow, _ in
@@ -274,17 +309,6 @@ struct IrreversibleTests {
                 try await workflow.withDeadline("limit", in: .hours(1)) {
                     try await $0.payOut(Self.cents, at: bank)
                 }
-            case "another branch":
-                let buyer = Branch<Payer, Int>("buyer") { branch in
-                    try await branch.debit(1)
-                    return 1
-                }
-                let seller = Branch<Payer, Int>("seller") { branch in
-                    try await branch.wait("funded") { $0.credit < 0 }
-                    try await branch.transfer(1, at: bank)
-                    return 1
-                }
-                _ = try await workflow.join("both", buyer, seller)
             default:
                 try await workflow.debit(Self.cents)
                 _ = try await workflow.forEach("all", over: [1, 2]) { try await $0.transfer($1, at: bank) }
@@ -292,6 +316,39 @@ struct IrreversibleTests {
         }
         #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
         #expect(billing.node.logLines(with: "is stalled").first?.contains(place) == true)
+    }
+
+    @Test(
+        "A branch without its own debit stalls if any operation may have waited for a sibling's debit",
+        arguments: ["wait", "sleep", "message", "turn", "step", "nothing"])
+    func dependentBranchStalls(operation: String) throws {
+        let bank = Bank()
+        let billing = try Billing { workflow, _ in
+            let buyer = Branch<Payer, Int>("buyer") { branch in
+                try await branch.debit(1)
+                return 1
+            }
+            let seller = Branch<Payer, Int>("seller") { branch in
+                switch operation {
+                case "wait": try await branch.wait("funded") { $0.credit < 0 }
+                case "sleep": try await branch.sleep("funded", for: .seconds(1))
+                case "message": _ = try await branch.next("funded", from: \.orders)
+                case "turn": try await branch.turn("funded") { _ in }
+                case "step": try await branch.step("funded") {}
+                default: break
+                }
+                try await branch.transfer(1, at: bank)
+                return 1
+            }
+            _ = try await workflow.join("both", buyer, seller)
+        }
+        try billing.node.run(for: .seconds(2))
+        guard operation != "nothing" else {
+            #expect(try billing.status == "completed" && bank.state.payments == [1])
+            return
+        }
+        #expect(try billing.status == "stalled" && bank.state.requestCount == 0)
+        #expect(billing.node.logLines(with: "is stalled").first?.contains("another branch") == true)
     }
 
     @Test("Branches that wait after their own debits pay independently")

@@ -6,7 +6,8 @@ import ApusWorkflowCore
 
 /// Continues a cancellation, a stop or a `failFast` that waits for irreversible steps (W320).
 ///
-/// While a cancellation waits, `StopGate` blocks the whole run, so no new work starts.
+/// While a cancellation waits, `StopGate` blocks the whole run, so no new work starts, except for the
+/// turns that directly follow such a step.
 struct DeferredInterruptions {
     let run: RunComponents
 

@@ -107,7 +107,9 @@ final class WorkflowDriver: RunDriver {
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
         if let audit { try await audit.check(request.name, in: request.scope, probe: audit.probe(request)) }
         if run.outbox.isClosed { try await run.outbox.waitUntilOpen(request.name, in: request.scope) }
-        return try await run.stopGate.performUnlessStopped(request.name, in: request.scope) { [self] in
+        return try await run.stopGate.performUnlessStopped(
+            request.name, in: request.scope, canRecordResult: request.rollback == nil
+        ) { [self] in
             let turns = RunTurns(
                 recorder: run.recorder, waits: run.waits, taken: run.taken, outbox: run.outbox,
                 compensations: run.compensations,

@@ -75,10 +75,14 @@ struct StopGate {
 
     /// Like `RunScheduler.performOperation`, for side effects. The operation does not start if a pending
     /// stop message is about to cancel its scope.
+    /// - Parameter canRecordResult: Whether the operation is a turn without a rollback. Such a turn starts
+    ///   anyway after an irreversible step, so that the actor's state shows what has happened (W320).
     @concurrent func performUnlessStopped<Value: Sendable>(
-        _ name: String, in scope: Node, start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
+        _ name: String, in scope: Node, canRecordResult: Bool = false,
+        start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
         try await scheduler.performOperation { call in
+            if canRecordResult, isBlocking, followsIrreversibleResult(in: scope) { return try start(call) }
             whenAllowed(name, in: scope, resuming: call) {
                 do {
                     try start(call)
@@ -87,6 +91,10 @@ struct StopGate {
                 }
             }
         }
+    }
+
+    private func followsIrreversibleResult(in scope: Node) -> Bool {
+        recorder.isOpen(scope) && shared.core.history.endsWithIrreversibleResult(scope)
     }
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.

@@ -54,8 +54,8 @@ struct IrreversibleSteps {
             """
         case .siblingRollback(let path):
             """
-            follows a `wait` in a concurrent branch, and cannot make "\(path)" of another branch final, \
-            whose rollback is pending; move the step after the join
+            may have waited for "\(path)" of another branch, whose rollback is pending, and cannot make it \
+            final; move the step after the join
             """
         }
     }
