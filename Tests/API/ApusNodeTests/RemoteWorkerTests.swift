@@ -106,6 +106,31 @@ private struct Studio: Registry {
         }
     }
 
+    @Test("W116: turns, clients and apps read each value of a resumed job once")
+    func resumedJobYieldsEachValueOnce() async throws {
+        try await withNode { client, makeWorker in
+            var worker = try makeWorker()
+            worker.handle(shout) { job, file in
+                for value in (try job.checkpoint(as: Int.self) ?? 0) + 1...4 {
+                    try await job.emit(value)
+                    if value == 2 { try await job.heartbeat(checkpoint: value) }
+                    if value == 3, job.attempt == 1 { throw RetryAfter(.milliseconds(1)) }
+                }
+                return file
+            }
+            let running = Task { [worker] in try await worker.run(handlesSignals: false) }
+            let actor = client.shouting("a")
+            try await actor.send(actor.blobs.store("hey".utf8), to: \.files)
+            let live = await LiveStream<Int>()
+            await live.follow(Shouting.progress, of: actor)
+            #expect(await live.values == [1, 2, 3, 4])
+            #expect(try await actor.events(of: Shouting.progress).contents().values == [1, 2, 3, 4])
+            #expect(try await actor.snapshot().state.emitted == [1, 2, 3, 4])
+            running.cancel()
+            try await running.value
+        }
+    }
+
     @Test(
         "Cancelling a run cancels its handler, and a stopping worker releases its job without using a retry")
     func cancellationAndDrainingInterruptHandlers() async throws {

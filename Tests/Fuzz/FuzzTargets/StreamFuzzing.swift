@@ -6,9 +6,10 @@ extension FuzzTarget {
     /// Checks that a decoded stream event is unchanged after encoding and decoding again.
     package static let streamEvent = FuzzTarget("StreamEvent", corpus: streamItems(prefix: 1)) { bytes in
         guard let entry = try? StreamEntry.decode(bytes, index: 1) else { return nil }
-        let again = try? StreamEntry.decode(
-            StreamEntry.encode(entry.kind, after: entry.offset).bytes, index: 2)
-        return again?.kind == entry.kind ? nil : "an event changed when it was stored again: \(entry)"
+        let (next, stored) = StreamEntry.encode(
+            entry.kind, discardedCount: entry.discardedCount, after: entry.offset)
+        return (try? StreamEntry.decode(stored, index: 2)) == next
+            ? nil : "an event changed when it was stored again: \(entry)"
     }
 
     /// Checks that a decoded stream header round-trips and loads into a `StreamRegistry`. Reading, appending
@@ -53,6 +54,7 @@ extension FuzzTarget {
         for number in 1...3 {
             let writer = StreamRegistry.Writer(step: "ask", number: number)
             try? registry.emit(Array(#""word""#.utf8), to: settings, by: writer)
+            if number != 2 { registry.checkpoint(writer) }
             if number < 3 { registry.end(writer, number == 1 ? .failed : nil) }
         }
         registry.endAll(.failed("no"), at: 5)

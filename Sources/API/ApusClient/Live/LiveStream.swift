@@ -7,7 +7,7 @@ import Observation
 /// The observable values of a durable stream, which stay current across reconnections and failovers.
 @MainActor @Observable
 public final class LiveStream<Value: Codable & Sendable> {
-    /// The stream's values in order, without the values of abandoned attempts.
+    /// The stream's values in order, without those that abandoned attempts lose.
     public private(set) var values: [Value] = []
     /// The stream's outcome, or `nil` while the stream is open.
     public private(set) var end: StreamEnd?
@@ -141,8 +141,10 @@ public final class LiveStream<Value: Codable & Sendable> {
             values.append(value)
             attempts.append(attempt)
         case .abandoned(let attempt, _):
-            values = values.indices.filter { attempts[$0] != attempt }.map { values[$0] }
-            attempts.removeAll { $0 == attempt }
+            let emitted: [Int] = attempts.indices.filter { attempts[$0] == attempt }
+            let discarded = RangeSet(emitted.suffix(max(0, event.discardedCount ?? .max)), within: attempts)
+            values.removeSubranges(discarded)
+            attempts.removeSubranges(discarded)
         case .end(let outcome): end = outcome
         case .started, .completed: break
         }

@@ -43,14 +43,34 @@ public struct StreamContents<Value: Sendable>: Sendable {
         self.isTruncated = isTruncated
     }
 
-    /// All values in order, except the values of abandoned attempts.
+    /// All values in order, except those that an abandoned attempt emitted after its last checkpoint, if any.
     public var values: [Value] {
-        var abandoned: Set<Int> = []
-        for case .abandoned(let attempt, _) in events.lazy.map(\.kind) { abandoned.insert(attempt) }
-        return events.compactMap { event in
-            guard case .value(let value, let attempt) = event.kind else { return nil }
-            return attempt.map(abandoned.contains) == true ? nil : value
+        var discardedCounts: [Int: Int] = self.discardedCounts
+        var values: [Value] = []
+        for case .value(let value, let attempt) in events.lazy.reversed().map(\.kind) {
+            if let attempt, let count = discardedCounts[attempt], count > 0 {
+                discardedCounts[attempt] = count - 1
+            } else {
+                values.append(value)
+            }
         }
+        return values.reversed()
+    }
+
+    /// The number of latest values that each abandoned attempt loses, or `Int.max` if it loses all.
+    private var discardedCounts: [Int: Int] {
+        var counts: [Int: Int] = [:]
+        for event in events {
+            guard case .abandoned(let attempt, _) = event.kind else { continue }
+            counts[attempt] = event.discardedCount ?? .max
+        }
+        return counts
+    }
+
+    /// The attempts that have ended, and whose values still count, at least in part.
+    var keptAttempts: [Attempt] {
+        let discardedCounts: [Int: Int] = self.discardedCounts
+        return attempts.filter { $0.outcome != .running && discardedCounts[$0.id] != .max }
     }
 
     /// The attempts that started within these events, oldest first, including abandoned attempts.

@@ -4,13 +4,16 @@ import ApusProtocol
 /// Binary encoding for storage. An encoded event consists of a version, the content and the offset's
 /// checksum.
 extension StreamEntry {
-    private static let version: UInt8 = 1
+    /// Version 2 adds `discardedCount` after the content. Only an event with that count uses it.
+    private static let newestVersion: UInt8 = 2
     /// The abandonment reasons, indexed by their stored codes. Do not reorder them.
     private static let reasons: [StreamAbandonment] = [.failed, .interrupted, .cancelled, .rewound]
 
     /// Creates the event that follows `previous`, and returns it with its binary encoding.
-    package static func encode(_ kind: Kind, after previous: StreamOffset) -> (StreamEntry, bytes: [UInt8]) {
-        var writer = ByteWriter(version: version, capacity: 64)
+    package static func encode(
+        _ kind: Kind, discardedCount: Int? = nil, after previous: StreamOffset
+    ) -> (StreamEntry, bytes: [UInt8]) {
+        var writer = ByteWriter(version: discardedCount == nil ? 1 : newestVersion, capacity: 64)
         switch kind {
         case .started(let attempt, let step, let number):
             writer.byte(1)
@@ -35,18 +38,20 @@ extension StreamEntry {
         case .end(.cancelled): writer.byte(7)
         case .end(.destroyed): writer.byte(8)
         }
+        if let discardedCount { writer.varint(discardedCount) }
         let offset = previous.next(writer.bytes)
         writer.fixed(offset.checksum)
-        return (StreamEntry(offset: offset, kind: kind), writer.bytes)
+        return (StreamEntry(offset: offset, kind: kind, discardedCount: discardedCount), writer.bytes)
     }
 
     package static func decode(_ bytes: [UInt8], index: UInt64) throws(WireError) -> StreamEntry {
-        var reader = try ByteReader(versioned: bytes, "a stream event", newest: version)
+        var reader = try ByteReader(versioned: bytes, "a stream event", newest: newestVersion)
         let kind = try readKind(from: &reader)
+        let discardedCount: Int? = bytes[0] > 1 ? try reader.int() : nil
         let offset = StreamOffset(
             index: try index.validatedCounter("an offset"), checksum: try reader.fixed())
         try reader.finish()
-        return StreamEntry(offset: offset, kind: kind)
+        return StreamEntry(offset: offset, kind: kind, discardedCount: discardedCount)
     }
 
     private static func readKind(from reader: inout ByteReader) throws(WireError) -> Kind {
@@ -105,6 +110,7 @@ extension StreamEntry {
         case .abandoned(let attempt, let reason):
             begin("abandoned", attempt)
             member("reason", reason.rawValue)
+            if let discardedCount { JSONWriter.append(raw: ",\"discarded\":\(discardedCount)", to: &bytes) }
         case .end(let end):
             begin("end", nil)
             switch end {
@@ -134,6 +140,7 @@ extension StreamEntry {
         }
         guard let offset = StreamOffset(try text("offset")) else { throw malformed }
         let kind: Kind
+        var discardedCount: Int?
         switch try text("type") {
         case "started":
             kind = .started(
@@ -145,6 +152,7 @@ extension StreamEntry {
         case "abandoned":
             let reason = StreamAbandonment(rawValue: try text("reason")) ?? .interrupted
             kind = .abandoned(attempt: try number("attempt"), reason: reason)
+            discardedCount = try? number("discarded")
         case "end":
             switch try text("status") {
             case "finished": kind = .end(.finished)
@@ -154,6 +162,6 @@ extension StreamEntry {
             }
         default: return nil
         }
-        return StreamEntry(offset: offset, kind: kind)
+        return StreamEntry(offset: offset, kind: kind, discardedCount: discardedCount)
     }
 }

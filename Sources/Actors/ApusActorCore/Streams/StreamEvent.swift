@@ -10,7 +10,8 @@ public struct StreamEvent<Value: Sendable>: Sendable {
         case value(Value, attempt: Int?)
         /// The attempt succeeded.
         case completed(attempt: Int)
-        /// The attempt did not succeed, or was rewound. Discard its values.
+        /// The attempt did not succeed, or was rewound. Discard its values, except for those that a job
+        /// has emitted up to its last checkpoint, as ``StreamContents/values`` does.
         case abandoned(attempt: Int, reason: StreamAbandonment)
         /// The final event.
         case end(StreamEnd)
@@ -20,11 +21,18 @@ public struct StreamEvent<Value: Sendable>: Sendable {
     public var offset: StreamOffset
     /// The event's type and content.
     public var kind: Kind
+    /// If an abandoned attempt keeps the values before its checkpoint, the number of its later values (W116).
+    package private(set) var discardedCount: Int?
 
     /// Creates an event at `offset`.
     public init(offset: StreamOffset, kind: Kind) {
+        self.init(offset: offset, kind: kind, discardedCount: nil)
+    }
+
+    init(offset: StreamOffset, kind: Kind, discardedCount: Int?) {
         self.offset = offset
         self.kind = kind
+        self.discardedCount = discardedCount
     }
 
     /// The value of the event, or `nil` for the other kinds of events.
@@ -52,7 +60,7 @@ public struct StreamEvent<Value: Sendable>: Sendable {
             case .abandoned(let attempt, let reason): .abandoned(attempt: attempt, reason: reason)
             case .end(let end): .end(end)
             }
-        return StreamEvent<Other>(offset: offset, kind: converted)
+        return StreamEvent<Other>(offset: offset, kind: converted, discardedCount: discardedCount)
     }
 }
 
@@ -70,7 +78,7 @@ public enum StreamAbandonment: String, Hashable, Sendable, CaseIterable {
     case interrupted
     /// The run or the branch was cancelled, the attempt lost a race, or the stream ended.
     case cancelled
-    /// An operator rewound the run to an earlier step.
+    /// An operator rewound the run to an earlier step, or a job started again without its checkpoint.
     case rewound
 }
 

@@ -52,6 +52,8 @@ package struct StreamHeader: Hashable, Sendable {
     var attemptCount = 0
     /// The IDs of the step attempts that have written to this stream and are still running.
     package var runningAttempts: [Int] = []
+    /// For each running attempt that has saved a checkpoint, the number of values that it has emitted since.
+    package internal(set) var valuesSinceCheckpoint: [Int: Int] = [:]
 
     init(_ settings: StreamSettings, number: UInt64, start: StreamOffset) {
         self.settings = settings
@@ -90,10 +92,11 @@ package struct StreamHeader: Hashable, Sendable {
 
     // MARK: Stored form
 
-    private static let version: UInt8 = 1
+    /// Version 2 adds `valuesSinceCheckpoint`. Only a header with such a count uses it.
+    private static let newestVersion: UInt8 = 2
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: 96)
+        var writer = ByteWriter(version: valuesSinceCheckpoint.isEmpty ? 1 : Self.newestVersion, capacity: 96)
         writer.string(settings.name)
         writer.varint(settings.bytesMax)
         writer.varint(settings.retentionMicros)
@@ -108,12 +111,16 @@ package struct StreamHeader: Hashable, Sendable {
         }
         writer.varint(attemptCount)
         writer.varint(runningAttempts.count)
-        for attempt in runningAttempts { writer.varint(attempt) }
+        for attempt in runningAttempts {
+            writer.varint(attempt)
+            if valuesSinceCheckpoint.isEmpty { continue }
+            writer.optional(valuesSinceCheckpoint[attempt]) { $0.varint($1) }
+        }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StreamHeader {
-        var reader = try ByteReader(versioned: bytes, "a stream header", newest: version)
+        var reader = try ByteReader(versioned: bytes, "a stream header", newest: newestVersion)
         let settings = StreamSettings(
             name: try reader.string(), bytesMax: try reader.int(), retentionMicros: try reader.varint())
         let number = try reader.varint().validatedCounter("a stream's number")
@@ -133,7 +140,9 @@ package struct StreamHeader: Hashable, Sendable {
         }
         header.attemptCount = try reader.int()
         for _ in 0..<(try reader.count("the attempts of a stream", limit: reader.remaining)) {
-            header.runningAttempts.append(try reader.int())
+            let attempt: Int = try reader.int()
+            header.runningAttempts.append(attempt)
+            if bytes[0] > 1, try reader.bool() { header.valuesSinceCheckpoint[attempt] = try reader.int() }
         }
         try reader.finish()
         guard max(header.start.index, header.oldest.index) <= header.last.index else {

@@ -51,8 +51,9 @@ package struct StreamLog: Sendable {
 
     // MARK: Writing
 
-    mutating func append(_ kind: StreamEntry.Kind, to operations: inout [TurnOperation]) {
-        let (entry, bytes) = StreamEntry.encode(kind, after: header.last)
+    mutating func append(_ kind: StreamEntry.Kind, discardedCount: Int?, to operations: inout [TurnOperation])
+    {
+        let (entry, bytes) = StreamEntry.encode(kind, discardedCount: discardedCount, after: header.last)
         recentEntries.append(entry)
         updateHeader(entry, byteCount: bytes.count)
         operations.append(.put(.stream, id: header.id(ofEvent: entry.offset.index), bytes))
@@ -71,6 +72,7 @@ package struct StreamLog: Sendable {
 
     private mutating func updateHeader(_ entry: StreamEntry, byteCount: Int) {
         header.last = entry.offset
+        if case .value(_, let attempt?) = entry.kind { header.valuesSinceCheckpoint[attempt]? += 1 }
         let isFull = header.segments.last.map { $0.byteCount >= header.settings.bytesMax / Self.segmentCount }
         if isFull ?? true { header.segments.append(StreamHeader.Segment(last: entry.offset, byteCount: 0)) }
         header.segments[header.segments.count - 1].last = entry.offset

@@ -199,6 +199,36 @@ package struct StreamRegistry: Sendable {
         append(.value(value, attempt: attempt), to: name)
     }
 
+    /// Stores that the step resumes after the values which an attempt has emitted so far (W116).
+    package mutating func checkpoint(_ writer: Writer) { setValuesSinceCheckpoint(0, of: writer) }
+
+    /// Discards the values before the checkpoints of a step that starts again from its beginning (W116).
+    package mutating func discardValues(ofStep step: String, _ fetch: StreamLog.Fetch) throws {
+        for (name, log) in streams.sorted(by: { $0.key < $1.key }) where log.header.state == .open {
+            let stored: StreamContents<[UInt8]> = try log.contents(after: nil, fetch)
+            for attempt in stored.keptAttempts where attempt.step == step {
+                append(.abandoned(attempt: attempt.id, reason: .rewound), to: name.text)
+            }
+        }
+        forgetCheckpoints { $0 == step }
+    }
+
+    /// Makes the running attempts of some steps lose all of their values when they are abandoned.
+    private mutating func forgetCheckpoints(ofSteps isSelected: (String) -> Bool) {
+        let selected: [Writer] = writers.keys.filter { isSelected($0.step) }
+        for writer in selected.sorted(by: { ($0.step, $0.number) < ($1.step, $1.number) }) {
+            setValuesSinceCheckpoint(nil, of: writer)
+        }
+    }
+
+    private mutating func setValuesSinceCheckpoint(_ count: Int?, of writer: Writer) {
+        for (name, attempt) in attempts(of: writer).sorted(by: { $0.key < $1.key })
+        where streams[name]?.header.runningAttempts.contains(attempt) == true {
+            streams[name]?.header.valuesSinceCheckpoint[attempt] = count
+            streams[name]?.storeHeader(&operations)
+        }
+    }
+
     /// Appends a `completed` event to every stream that the attempt wrote to, or an `abandoned` event if
     /// `reason` is not nil.
     package mutating func end(_ writer: Writer, _ reason: StreamAbandonment?) {
@@ -210,8 +240,9 @@ package struct StreamRegistry: Sendable {
     private mutating func end(_ attempt: Int, in name: String, _ reason: StreamAbandonment?) {
         guard let index = streams[name]?.header.runningAttempts.firstIndex(of: attempt) else { return }
         streams[name]?.header.runningAttempts.remove(at: index)
-        append(
-            reason.map { .abandoned(attempt: attempt, reason: $0) } ?? .completed(attempt: attempt), to: name)
+        let discardedCount: Int? = streams[name]?.header.valuesSinceCheckpoint.removeValue(forKey: attempt)
+        guard let reason else { return append(.completed(attempt: attempt), to: name) }
+        append(.abandoned(attempt: attempt, reason: reason), discardedCount: discardedCount, to: name)
     }
 
     // MARK: The run
@@ -239,9 +270,9 @@ package struct StreamRegistry: Sendable {
         var contents: [ExactString: (rewound: [Int], end: StreamEnd?)] = [:]
         for (name, log) in streams where log.header.state != .replaceable {
             let stored = try log.contents(after: nil, fetch)
-            let rewound = stored.attempts.filter { $0.outcome == .completed && isRewound($0.step) }
-            contents[name] = (rewound.map(\.id), stored.end)
+            contents[name] = (stored.keptAttempts.filter { isRewound($0.step) }.map(\.id), stored.end)
         }
+        forgetCheckpoints(ofSteps: isRewound)
         for (key, (rewound, end)) in contents.sorted(by: { $0.key < $1.key }) {
             let name = key.text
             guard let header = streams[name]?.header else { continue }
@@ -343,8 +374,8 @@ package struct StreamRegistry: Sendable {
         changedStreams.insert(name.exact)
     }
 
-    private mutating func append(_ kind: StreamEntry.Kind, to name: String) {
-        streams[name]?.append(kind, to: &operations)
+    private mutating func append(_ kind: StreamEntry.Kind, discardedCount: Int? = nil, to name: String) {
+        streams[name]?.append(kind, discardedCount: discardedCount, to: &operations)
         changedStreams.insert(name.exact)
     }
 }

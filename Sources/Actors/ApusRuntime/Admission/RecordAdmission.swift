@@ -58,6 +58,7 @@ struct RecordAdmission {
         case .put(.schedule, _, let value): return format(value, newestReleased: 3)
         case .put(.message, _, let value): return format(value, newestReleased: 6)
         case .put(.outbox, _, let value): return format(value, newestReleased: 5)
+        case .put(.stream, _, let value): return format(value, newestReleased: 1)
         case .ofPartition(let inner): return Self.format(of: inner)
         default: return nil
         }

@@ -146,6 +146,19 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         return sharedState.withLock { $0.registry.attempts(of: writer) }
     }
 
+    /// Keeps the values that an attempt has emitted so far. The caller must then record its checkpoint.
+    func checkpoint(_ writer: StreamRegistry.Writer, _ host: any PartHost) {
+        guard isInUse else { return }
+        host.addToCommit(updateRegistry(host, affectsExpiry: false) { $0.checkpoint(writer) })
+    }
+
+    func discardValues(ofStep step: String, _ host: any PartHost) throws {
+        guard isInUse else { return }
+        let fetch = Self.fetch(from: host.storage)
+        host.addToCommit(
+            try updateRegistry(host, affectsExpiry: false) { try $0.discardValues(ofStep: step, fetch) })
+    }
+
     /// Runs a step's commit turn. Stream reads inside the turn see the attempt's output as complete.
     func withCommitTurn<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value
     {

@@ -46,6 +46,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case internalCalls
     /// A run's next job starts in the slot of its previous one.
     case nextJobs
+    /// A stream stores which values of a job precede its last checkpoint.
+    case checkpointedValues
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

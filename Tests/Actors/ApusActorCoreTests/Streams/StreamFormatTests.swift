@@ -26,9 +26,20 @@ import Testing
             #expect(stored.offset.description == "5-12345678")
             #expect(stored.kind == kind)
         }
-        #expect(throws: WireError.version(what: "a stream event", found: 2, newest: 1)) {
-            try StreamEntry.decode([2, 5, 0, 0, 0, 0], index: 1)
+        #expect(throws: WireError.version(what: "a stream event", found: 3, newest: 2)) {
+            try StreamEntry.decode([3, 5, 0, 0, 0, 0], index: 1)
         }
+    }
+
+    @Test("W116: an abandonment after a checkpoint keeps its stored form and its JSON")
+    func discardedCountKeepsItsForms() throws {
+        let kind = StreamEntry.Kind.abandoned(attempt: 1, reason: .interrupted)
+        let (entry, bytes) = StreamEntry.encode(
+            kind, discardedCount: 2, after: StreamOffset(index: 4, checksum: 9))
+        #expect(Array(bytes.dropLast(4)) == [2, 4, 1, 1, 2])
+        #expect(try StreamEntry.decode(bytes, index: 5) == entry && entry.discardedCount == 2)
+        #expect(entry.json.text.hasSuffix(#""attempt":1,"reason":"interrupted","discarded":2}"#))
+        #expect(try StreamEntry.parse(entry.json.bytes) == entry)
     }
 
     @Test("A header keeps its stored form")
@@ -44,6 +55,9 @@ import Testing
         #expect(header.expiry == 57)
         #expect(header.id(ofEvent: 258) == [1, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 1, 2])
         #expect(header.encoded() == golden)
+        let checkpointed: [UInt8] = [2] + golden.dropFirst().dropLast(2) + [2, 2, 0, 3, 1, 4]
+        #expect(try StreamHeader.decode(checkpointed).valuesSinceCheckpoint == [3: 4])
+        #expect(try StreamHeader.decode(checkpointed).encoded() == checkpointed)
     }
 
     @Test("Readers receive the documented JSON")

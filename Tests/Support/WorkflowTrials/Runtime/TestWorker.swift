@@ -182,16 +182,18 @@ extension HarnessNode where R == Lab {
 
     /// Returns the events of the stream `progress` of the actor `a`, whose run must have ended.
     func progressEvents() async throws -> [String] {
-        let events = Mutex<[String]>([])
+        try await progressDocuments().map { $0["value"]?.text ?? $0["type"]?.string ?? $0.text }
+    }
+
+    func progressDocuments() async throws -> [Payload] {
+        var events: [Payload] = []
         let (parts, continuation) = AsyncStream<Payload>.makeStream()
         var request = ActorRequest(
             target: try #require(ActorAddress(path: "lab/a")),
             operation: .readStream(Payload(#"{"name":"progress"}"#)))
         request.stream = ReplyChannel { if case .value(let event, _) = $0 { continuation.yield(event) } }
         host.submit(request) { _ in continuation.finish() }
-        for await event in parts {
-            events.withLock { $0.append(event["value"]?.text ?? event["type"]?.string ?? event.text) }
-        }
-        return events.withLock { $0 }
+        for await event in parts { events.append(event) }
+        return events
     }
 }

@@ -11,8 +11,8 @@ struct JobBlobs {
     private var host: any RunHost { context.host }
 
     /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
-    /// the single actor, such a blob is missing, or a later attempt has published it. Logs a warning
-    /// in that case.
+    /// the single actor, such a blob is missing, or a later attempt has published it. The job then
+    /// starts from its beginning.
     func usableCheckpoint(of step: StepExecution) throws -> Payload? {
         guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
         for blob in checkpoint.blobs where blob.owner == host.address {
@@ -20,6 +20,7 @@ struct JobBlobs {
             host.logger.warning(
                 "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
             )
+            StepEmitter(context: context).discardCheckpointedValues(of: step)
             return nil
         }
         return checkpoint

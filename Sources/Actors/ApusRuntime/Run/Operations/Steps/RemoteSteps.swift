@@ -100,6 +100,7 @@ struct RemoteSteps {
         let entry = shared.core.discardCheckpoint(step.ticket, at: host.now)
         if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
         step.checkpoint = nil
+        emitter.discardCheckpointedValues(of: step)
         let holder = JobRecord.blobHolder(steps.attempt(step.attempt, at: step.node).idempotencyKey)
         host.addToCommit(host.blobs.release(heldBy: holder, publishing: false, host))
     }
@@ -302,6 +303,9 @@ struct RemoteSteps {
         let entry = shared.core.checkpoint(step.ticket, json: checkpoint, at: host.now)
         guard let entry else { return [] }
         step.checkpoint = checkpoint
+        if let writer = step.streamWriter, host.formatVersion.supports(.checkpointedValues) {
+            host.streams.checkpoint(writer, host)
+        }
         return [recorder.put(entry, at: step.node)]
     }
 
