@@ -30,17 +30,6 @@ extension HistoryOperation {
     }
 }
 
-extension WorkflowCore {
-    /// Whether the last operation of a scope, apart from turns, is an irreversible step with a result.
-    package func endsWithIrreversibleResult(_ scope: Node) -> Bool {
-        let last: HistoryEntry? = items[Int(scope.index)].children.values
-            .compactMap { items[Int($0)].entry }
-            .filter { !$0.isAttachment && $0.operation.kind != .turn }
-            .max { $0.sequence < $1.sequence }
-        return last?.operation.hasIrreversibleResult == true
-    }
-}
-
 extension StepProgress {
     package var isLookingUp: Bool { log.phase == .lookingUp }
 

@@ -185,6 +185,37 @@ struct IrreversibleTests {
     }
 
     @Test(
+        "A stop or `failFast` waits for the turns after a payment in a nested branch",
+        arguments: [false, true])
+    func nestedBranchRecordsPayment(isStop: Bool) throws {
+        let bank = Bank([Self.cents: [.isSlow]])
+        let body: @Sendable (inout Workflow<Payer>) async throws -> Void = { workflow in
+            _ = try await workflow.forEach("payees", over: [Self.cents]) { branch, cents in
+                try await branch.payOut(cents, at: bank)
+                try await branch.turn("paid") { $0.state.deliveries += 1 }
+                try await branch.turn("booked") { $0.state.deliveries += 1 }
+                try await branch.sleep("rest", for: .days(1))
+            }
+        }
+        let billing = try Billing { workflow, _ in
+            if isStop {
+                try await workflow.run("work", until: \.never) { try await body(&$0) }
+                return
+            }
+            _ = try await workflow.forEach("both", over: ["pay", "fail"], failFast: true) { branch, item in
+                if item == "pay" { return try await body(&branch) }
+                try await branch.idle()
+                throw Unretryable("the order was withdrawn")
+            }
+        }
+        try billing.node.send(#""stop""#, to: "never", of: Billing.payer)
+        bank.respond()
+        try billing.node.run(for: .seconds(1))
+        #expect(try billing.status == (isStop ? "completed" : "failed"))
+        #expect(try billing.state("deliveries") == Self.cents + 2 && billing.debited == Self.cents)
+    }
+
+    @Test(
         "A cancellation looks up an unknown outcome, and starts no attempt",
         arguments: [Bank.Behavior.losesResponse, .receivesLate, .isUnreachable], [false, true])
     func cancellationLooksUp(behavior: Bank.Behavior, isPaused: Bool) throws {

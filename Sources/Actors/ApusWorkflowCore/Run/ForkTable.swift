@@ -32,6 +32,8 @@ package struct ForkTable: Sendable {
 
     package subscript(node: Node) -> Fork? { all[node] }
 
+    package func fork(awaitedBy branch: Node) -> Node? { awaitedForks[branch.index] }
+
     /// Returns the first failed branches, ordered by fork and then as in the code.
     func failedBranches(upTo limit: Int) -> [(scope: Node, failure: FailureRecord)] {
         failureOrder.prefix(limit).compactMap { failures[$0] }

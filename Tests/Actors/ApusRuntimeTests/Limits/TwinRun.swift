@@ -153,7 +153,9 @@ final class TwinRun {
             [nil, work].contains(start["checkpoint"]?.string), "a checkpoint belongs to its task and input")
         let serial = attempts.begin(work, attempt: Int(number))
         jobs.append((job, "\(work) \(serial)"))
-        try await node.send("beat", job, #""values":[\#(serial)],"offset":0,"checkpoint":"\#(work)""#)
+        // A local attempt has no checkpoint that would keep its value, so the job saves its own first.
+        try await node.send("beat", job, #""checkpoint":"\#(work)""#)
+        try await node.send("beat", job, #""values":[\#(serial)],"offset":0"#)
         let blob = #""id":"\#(Blob.randomID())","name":"\#(serial)","bytes":"aGk=","size":2"#
         try await node.send("blob", job, #""op":"write",\#(blob)"#)
     }

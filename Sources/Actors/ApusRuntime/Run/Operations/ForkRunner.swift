@@ -90,6 +90,13 @@ struct ForkRunner {
         return outcomes.indices.filter { (outcomes[$0] != nil) == ended }.compactMap { fork.scopes[$0] }
     }
 
+    /// Whether a running branch, or a branch inside it, is between two operations.
+    private func isBusy(_ branch: Node) -> Bool {
+        guard let node = shared.core.forks.fork(awaitedBy: branch), let inner = state.activeForks[node]
+        else { return !shared.core.hasPendingOperation(in: branch) }
+        return scopes(of: inner, ended: false).contains(where: isBusy)
+    }
+
     /// Starts or replays a join or race. Stalls the run if its branches differ from the recorded ones.
     func start(_ request: ForkRequest, resuming call: OpenOperation<ForkResult>) throws {
         recorder.review?.fork(request, isRace: request.rule.isRace)
@@ -248,10 +255,15 @@ struct ForkRunner {
     ) {
         guard recorder.isOpen(scope), let fork = state.activeForks[node] else { return }
         host.touch()
-        if recorder.doubts.holds(scope, of: node, succeeds: result.completesBranch) {
-            recorder.doubts.hold(
-                scope, of: node, among: { scopes(of: fork, ended: false) },
-                resume: { branchReturned(index, of: node, at: scope, result: result) })
+        func hasBusySibling() -> Bool {
+            scopes(of: fork, ended: false).contains { $0 != scope && isBusy($0) }
+        }
+        if recorder.doubts.holds(
+            scope, of: node, succeeds: result.completesBranch, hasBusySibling: hasBusySibling)
+        {
+            recorder.doubts.hold(scope, of: node, hasBusySibling: hasBusySibling) {
+                branchReturned(index, of: node, at: scope, result: result)
+            }
             return
         }
         do {

@@ -7,7 +7,8 @@ import Logging
 ///
 /// A cancellation would roll back the work around the operation, and hide its problem. The branch that would
 /// cause it is therefore held until the operation has ended and its own branch has reacted to the outcome.
-/// An unsettled irreversible step holds such a branch in the same way (W320).
+/// An unsettled irreversible step holds such a branch in the same way (W320). So does the code after its
+/// result, which may have yet to record that result, for example after a failover.
 struct DoubtGate {
     typealias Node = WorkflowCore.Node
 
@@ -18,7 +19,8 @@ struct DoubtGate {
         let ticket: RunCore.Ticket
         let fork: Node
         let doubts: [HistoryPath]
-        let runningBranches: () -> [Node]
+        /// Whether another branch of the fork, at any depth, is between two operations.
+        let hasBusySibling: () -> Bool
         let resume: () -> Void
     }
 
@@ -67,12 +69,13 @@ struct DoubtGate {
 
     // MARK: Holding branches
 
-    /// Whether the outcome of a branch would cancel an operation in doubt.
-    func holds(_ branch: Node, of fork: Node, succeeds: Bool) -> Bool {
+    /// Whether the outcome of a branch would cancel an operation in doubt, or the record of a payment.
+    func holds(_ branch: Node, of fork: Node, succeeds: Bool, hasBusySibling: () -> Bool) -> Bool {
         guard shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true,
             !shared.core.history.isReplayOnly(branch)
         else { return false }
         return !doubts(under: fork).isEmpty || !UnsettledSteps.all(under: fork, in: shared.core).isEmpty
+            || (hasBusySibling() && IrreversibleResults(in: shared.core.history).exist(under: fork))
     }
 
     /// Whether a cancellation or a held branch is going to interrupt an operation.
@@ -90,15 +93,14 @@ struct DoubtGate {
 
     /// Makes a branch wait, and calls `resume` when its fork can receive its outcome.
     func hold(
-        _ branch: Node, of fork: Node, among runningBranches: @escaping () -> [Node],
-        resume: @escaping () -> Void
+        _ branch: Node, of fork: Node, hasBusySibling: @escaping () -> Bool, resume: @escaping () -> Void
     ) {
         let doubts: [HistoryPath] = doubts(under: fork)
         let ticket: RunCore.Ticket = shared.core.wait(
             for: .event(description: "the outcome of an operation in doubt"), at: branch, until: nil)
         shared.doubts.heldBranches.append(
             HeldBranch(
-                ticket: ticket, fork: fork, doubts: doubts, runningBranches: runningBranches, resume: resume))
+                ticket: ticket, fork: fork, doubts: doubts, hasBusySibling: hasBusySibling, resume: resume))
         host.report(.waitBegan)
     }
 
@@ -120,6 +122,6 @@ struct DoubtGate {
             shared.core.history.node(at: path).flatMap(shared.core.history.recordedOperation)?.isOpen == true
         }
         if isUnfinished || !UnsettledSteps.all(under: held.fork, in: shared.core).isEmpty { return false }
-        return held.runningBranches().allSatisfy { shared.core.hasPendingOperation(in: $0) }
+        return !held.hasBusySibling()
     }
 }

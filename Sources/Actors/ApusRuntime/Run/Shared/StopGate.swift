@@ -94,7 +94,7 @@ struct StopGate {
     }
 
     private func followsIrreversibleResult(in scope: Node) -> Bool {
-        recorder.isOpen(scope) && shared.core.history.endsWithIrreversibleResult(scope)
+        recorder.isOpen(scope) && IrreversibleResults(in: shared.core.history).isLast(in: scope)
     }
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.

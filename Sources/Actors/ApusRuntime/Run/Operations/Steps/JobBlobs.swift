@@ -21,6 +21,8 @@ struct JobBlobs {
                 "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
             )
             StepEmitter(context: context).discardCheckpointedValues(of: step)
+            // The worker keeps its job through a crash, which must therefore not undo that change.
+            host.recordStagedChanges()
             return nil
         }
         return checkpoint
