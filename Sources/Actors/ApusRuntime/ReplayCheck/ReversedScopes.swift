@@ -20,7 +20,7 @@ enum ReversedScopes {
             $0.kind == .join || $0.kind == .race
         }
         let forks: Set<HistoryPath> = Set(paths(of: .join, .race) + openForks.map(\.path))
-        // Release 0.11 reverses a failed `attempt(rollback: true)`, such as a tool, by itself.
+        // Release 0.11 already reverses a failed `attempt(rollback: true)`, such as a tool.
         let attempts: Set<HistoryPath> = Set(paths(of: .attempt))
         let scopes: [HistoryPath] = paths(of: .rollback).flatMap { rollback in
             rollback.prefixes.reversed().prefix { !attempts.contains($0) }.filter(forks.contains)
