@@ -46,6 +46,9 @@ enum LastingFailure: Codable {
         case .failWakeHook:
             _ = try await actor.call(Causes.self, .lasting(self))
             try await actor.deployment.crashAndRestart()
+            // No node counts the actor while its partition returns to the preferred owner.
+            try await actor.deployment.settle()
+            try await actor.deployment.awaitReplicas()
             let response = try await actor.post("actions/countAbove", "0")
             try verify(response.errorCode == "parked", "an error of onWake parks its actor", "\(response)")
             var totals: [String: Double] = [:]
