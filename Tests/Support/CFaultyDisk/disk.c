@@ -488,12 +488,12 @@ static int answer(int error) {
     return error ? -1 : 0;
 }
 
-static int open_on(apus_disk *disk, const char *path, int flags) {
+static int open_on(apus_disk *disk, const char *path, int flags, mode_t mode) {
     int is_new = access(path, F_OK) != 0;
     int error = disk->is_dead ? EIO : is_new && (flags & O_CREAT) ? disk_may_create(disk, path) : 0;
     if (error) return answer(error);
     // Open for reading too, to save data before it is overwritten.
-    int descriptor = open(path, (flags & ~(O_WRONLY | O_TRUNC)) | O_RDWR, 0644);
+    int descriptor = open(path, (flags & ~(O_WRONLY | O_TRUNC)) | O_RDWR, mode);
     if (descriptor < 0) return -1;
     struct node *node = node_at(disk, path);
     if (!node || descriptor >= DESCRIPTORS) abort();
@@ -508,12 +508,12 @@ static int open_on(apus_disk *disk, const char *path, int flags) {
     return descriptor;
 }
 
-int apus_file_open(const char *path, int flags) {
+int apus_file_open(const char *path, int flags, mode_t mode) {
     disk_lock();
     apus_disk *disk = disk_of(path);
-    int descriptor = disk ? open_on(disk, path, flags) : 0;
+    int descriptor = disk ? open_on(disk, path, flags, mode) : 0;
     disk_unlock();
-    return disk ? descriptor : open(path, flags, 0644);
+    return disk ? descriptor : open(path, flags, mode);
 }
 
 int apus_file_close(int descriptor) {
@@ -564,17 +564,17 @@ int apus_file_sync_directory(const char *path) {
     return code;
 }
 
-int apus_file_make_directory(const char *path) {
+int apus_file_make_directory(const char *path, mode_t mode) {
     disk_lock();
     apus_disk *disk = disk_of(path);
     int is_new = disk && access(path, F_OK) != 0;
     int error = is_new ? disk_may_create(disk, path) : disk ? EEXIST : 0;
     if (is_new && !error) {
-        error = mkdir(path, 0755) == 0 ? 0 : errno;
+        error = mkdir(path, mode) == 0 ? 0 : errno;
         if (!error) add_renaming(disk, NULL, path, NULL, NULL);
     }
     disk_unlock();
-    return disk ? answer(error) : mkdir(path, 0755);
+    return disk ? answer(error) : mkdir(path, mode);
 }
 
 int apus_file_rename(const char *path, const char *name) {

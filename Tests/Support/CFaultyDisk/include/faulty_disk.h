@@ -1,6 +1,7 @@
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 /// A directory that simulates power loss, I/O errors, a full disk and bit rot.
 ///
@@ -61,11 +62,11 @@ uint64_t apus_disk_trace(const apus_disk *disk);
 void apus_disk_seed_sqlite(uint64_t seed);
 
 /// System call wrappers for files that are written without SQLite.
-int apus_file_open(const char *path, int flags);
+int apus_file_open(const char *path, int flags, mode_t mode);
 int apus_file_close(int descriptor);
 int64_t apus_file_write(int descriptor, const void *bytes, size_t count, int64_t offset);
 int apus_file_sync(int descriptor, int is_whole);
 int apus_file_sync_directory(const char *path);
-int apus_file_make_directory(const char *path);
+int apus_file_make_directory(const char *path, mode_t mode);
 int apus_file_rename(const char *path, const char *name);
 int apus_file_unlink(const char *path);
