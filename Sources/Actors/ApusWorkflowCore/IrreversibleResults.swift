@@ -7,7 +7,9 @@ package struct IrreversibleResults {
     package init(in history: WorkflowCore) { self.history = history }
 
     package func exist(under scope: Node) -> Bool {
-        history.entries(under: history.path(of: scope)).contains(where: \.operation.hasIrreversibleResult)
+        history.items[Int(scope.index)].children.values.lazy.map(history.node).contains { child in
+            history.entry(at: child)?.operation.hasIrreversibleResult == true || exist(under: child)
+        }
     }
 
     /// Whether only turns have followed such a step in a scope.

@@ -62,31 +62,32 @@ extension ProcessTests {
         func keptWorkIsReported(kind: String, scope: String) async throws {
             let release = try ReleasedFixture.named("0.11.0")
             try await release.withArchive { fixture in
-                let program: String = try Programs.path(ReleasedFixture.program)
-                let backup: String = fixture.directory + "/base-backups/on-demand"
-                let arguments = ["verify", "--with", program, "--from", backup, "--kind", kind]
-                let check = try ChildProcess(
-                    Programs.path("apus"), arguments, environment: release.environment)
-                #expect(try await check.waitForExit(within: .seconds(240)) == .exited(1))
-                #expect(check.output.text.contains("\"\(scope)\" has kept the work of a failed or cancelled"))
-                try await Self.run(
-                    "apus", arguments + ["--accept", scope], environment: release.environment)
+                let report = try await Self.verify(kind, of: release, in: fixture, status: 1)
+                #expect(report.contains("\"\(scope)\" has kept the work of a failed or cancelled"))
+                _ = try await Self.verify(kind, ["--accept", scope], of: release, in: fixture, status: 0)
             }
         }
 
-        @Test(
-            "The deploy check names an older scope with rollbacks, even if no run has failed in it")
+        @Test("The deploy check names an older scope with rollbacks, even if no run has failed in it")
         func scopeWithRollbacksIsReported() async throws {
             let release = try ReleasedFixture.named("0.7.0")
             try await release.withArchive { fixture in
-                let program: String = try Programs.path(ReleasedFixture.program)
-                let backup: String = fixture.directory + "/base-backups/on-demand"
-                let arguments = ["verify", "--with", program, "--from", backup, "--kind", "trip"]
-                let check = try ChildProcess(
-                    Programs.path("apus"), arguments, environment: release.environment)
-                #expect(try await check.waitForExit(within: .seconds(240)) == .exited(0))
-                #expect(check.output.text.contains("\"booking\" has work with rollbacks"))
+                let report = try await Self.verify("trip", of: release, in: fixture, status: 0)
+                #expect(report.contains("\"booking\" has work with rollbacks"))
             }
+        }
+
+        /// Runs the deploy check on one kind in a release's backup, and returns its output.
+        private static func verify(
+            _ kind: String, _ options: [String] = [], of release: ReleasedFixture, in fixture: ProcessFixture,
+            status: Int32
+        ) async throws -> String {
+            let program: String = try Programs.path(ReleasedFixture.program)
+            let backup: String = fixture.directory + "/base-backups/on-demand"
+            let arguments = ["verify", "--with", program, "--from", backup, "--kind", kind] + options
+            let check = try ChildProcess(Programs.path("apus"), arguments, environment: release.environment)
+            #expect(try await check.waitForExit(within: .seconds(240)) == .exited(status))
+            return check.output.text
         }
 
         @Test("The backup of a released cluster restores all of its data into a new cluster")

@@ -82,7 +82,7 @@ struct StopGate {
         start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
         try await scheduler.performOperation { call in
-            if canRecordResult, isBlocking, followsIrreversibleResult(in: scope) { return try start(call) }
+            if canRecordResult, blocks(scope), followsIrreversibleResult(in: scope) { return try start(call) }
             whenAllowed(name, in: scope, resuming: call) {
                 do {
                     try start(call)
