@@ -58,13 +58,15 @@ extension RunCore {
         return recordLease(of: step, to: lease.worker, at: time)
     }
 
-    /// Deletes a checkpoint that belongs to another task or input, and returns the entry to store.
+    /// Deletes a step's checkpoint. Returns the entry to store, or nil if the step has no checkpoint.
     package mutating func discardCheckpoint(_ ticket: Ticket, at time: Timestamp) -> HistoryEntry? {
-        steps[ticket]?.log.checkpoint = nil
-        guard let step = steps[ticket],
-            case .step(let state, _, _, _)? = history.recordedOperation(at: step.node)
+        guard let node = steps[ticket]?.node,
+            case .step(let state, let attempts, var log, let start)? = history.recordedOperation(at: node),
+            log.checkpoint.take() != nil
         else { return nil }
-        return recordOperation(step.operation(state), at: step.node, time: time)
+        steps[ticket]?.log.checkpoint = nil
+        return recordOperation(
+            .step(state, attempts: attempts, log: log, startedAt: start), at: node, time: time)
     }
 
     private mutating func recordLease(

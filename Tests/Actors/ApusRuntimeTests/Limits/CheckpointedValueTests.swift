@@ -10,6 +10,8 @@ import Testing
 
 @Suite("W116: the stream values before a checkpoint", .timeLimit(.minutes(5)))
 struct CheckpointedValueTests {
+    private struct Outage: Error {}
+
     private static let progress = DurableStream<Int>("progress")
     private static let retry = RetryPolicy(retries: 1, initial: .zero)
 
@@ -40,12 +42,23 @@ struct CheckpointedValueTests {
     }
 
     /// Emits the values from the checkpoint up to 4, as a resuming handler does.
-    private static func finish(task: String = "render", at node: HarnessNode<Lab>) async throws {
+    private static func finish(
+        task: String = "render", expecting checkpoint: Int? = nil, at node: HarnessNode<Lab>
+    ) async throws {
         let worker = try await TestWorker("next", task: task, at: node)
         let job = try #require(worker.offers.first)
         let saved = Int(try await node.send("start", job)["checkpoint"]?.integer ?? 0)
+        if let checkpoint { #expect(saved == checkpoint) }
         try await node.send("beat", job, #""offset":0,"values":\#(Array(saved + 1...4))"#)
         try await node.send("finish", job, #""output":0"#)
+    }
+
+    private static func deploy(_ script: @escaping LabActor.Script, at node: HarnessNode<Lab>) async throws {
+        try node.deploy(Lab(node.effects, script))
+        // A hibernated run meets the new code only when it replays.
+        _ = try await node.manage("lab", "a", .pause(reason: ""))
+        _ = try await node.manage("lab", "a", .resume)
+        try await node.advance(seconds: 1)
     }
 
     private static func values(at node: HarnessNode<Lab>) async throws -> [Int] {
@@ -101,15 +114,34 @@ struct CheckpointedValueTests {
                 let rewind = Steering(performing: .rewind(to: "work", isPreview: false))
                 _ = try await node.perform("lab", "a", .steer(rewind))
             } else if cause != "blob" {
-                try node.deploy(Lab(node.effects, Self.script(task: cause == "task" ? "other" : nil)))
-                // A hibernated run meets the new code only when it replays.
-                _ = try await node.manage("lab", "a", .pause(reason: ""))
-                _ = try await node.manage("lab", "a", .resume)
+                try await Self.deploy(Self.script(task: cause == "task" ? "other" : nil), at: node)
             }
             try await node.advance(seconds: 15)
             if cause != "local" {
                 try await Self.finish(task: cause == "task" ? "other" : "render", at: node)
             }
+            return try await Self.values(at: node)
+        }
+        #expect(values == [1, 2, 3, 4])
+    }
+
+    @Test("A local attempt discards the checkpoint, even if it emits nothing", arguments: [false, true])
+    func localAttemptDiscardsCheckpoint(emits: Bool) async throws {
+        let failing: LabActor.Script = { workflow, _ in
+            let retry = RetryPolicy(retries: 2, initial: .seconds(10), factor: 1)
+            try await workflow.step("work", retry: retry) { attempt -> Void in
+                if emits { try await attempt.emit(1, to: Self.progress) }
+                throw Outage()
+            }
+        }
+        let values: [Int] = try await runLive(Self.script(task: "render")) { node in
+            let (worker, job) = try await Self.begin(saving: 2, at: node)
+            worker.close()
+            try await node.send("finish", job, #""released":true"#)
+            try await Self.deploy(failing, at: node)
+            try await Self.deploy(Self.script(task: "render"), at: node)
+            try await node.advance(seconds: 15)
+            try await Self.finish(expecting: 0, at: node)
             return try await Self.values(at: node)
         }
         #expect(values == [1, 2, 3, 4])

@@ -2,7 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
-import Logging
+import ApusWorkflowCore
 
 /// Decides which blobs the job of a remote step can access.
 struct JobBlobs {
@@ -10,28 +10,23 @@ struct JobBlobs {
 
     private var host: any RunHost { context.host }
 
-    /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
-    /// the single actor, such a blob is missing, or a later attempt has published it. The job then
-    /// starts from its beginning.
-    func usableCheckpoint(of step: StepExecution) throws -> Payload? {
-        guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
-        for blob in checkpoint.blobs where blob.owner == host.address {
-            if try mayRead(blob: blob.id, in: step) { continue }
-            host.logger.warning(
-                "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
-            )
-            StepEmitter(context: context).discardCheckpointedValues(of: step)
-            // The worker keeps its job through a crash, which must therefore not undo that change.
-            host.recordStagedChanges()
-            return nil
-        }
-        return checkpoint
+    /// Returns the holder of the blobs that the jobs of a step write.
+    func holder(of step: StepExecution) -> String {
+        JobRecord.blobHolder(step.runner.attempt(step.attempt, at: step.node).idempotencyKey)
+    }
+
+    /// Whether the next job can read all blobs of the step's checkpoint (W114). After a restore of the single
+    /// actor, such a blob is missing, or a later attempt has published it.
+    func mayReadCheckpoint(of step: StepExecution) throws -> Bool {
+        guard let checkpoint = context.shared.core.steps[step.ticket]?.log.checkpoint else { return true }
+        let holder: String = holder(of: step)
+        let ownBlobs = Payload(checkpoint).blobs.filter { $0.owner == host.address }
+        return try ownBlobs.allSatisfy { try mayRead(blob: $0.id, in: step, as: holder) }
     }
 
     /// Whether a blob is in the job's input, or the job has written it (W95).
-    private func mayRead(blob id: String, in step: StepExecution) throws -> Bool {
+    private func mayRead(blob id: String, in step: StepExecution, as holder: String) throws -> Bool {
         if step.jobInput?.blobs[id]?.owner != nil { return true }
-        guard let holder = step.blobHolder else { return false }
         return try host.blobs.record(of: id)?.holder == holder
     }
 
@@ -61,7 +56,7 @@ struct JobBlobs {
                 request.reply(.success(.done))
             }
         case .get(let id), .read(let id, _, _):
-            guard try mayRead(blob: id, in: step) else { throw ActorError.noBlob(id) }
+            guard try mayRead(blob: id, in: step, as: holder) else { throw ActorError.noBlob(id) }
             let inputBlob = step.jobInput?.blobs[id]
             forward(blobRequest, to: inputBlob?.owner)
         // The worker protocol has no such requests.

@@ -29,6 +29,7 @@ struct RemoteSteps {
     private var compensations: StepCompensations { StepCompensations(context: context) }
     private var permits: StepPermits { StepPermits(context: context) }
     private var emitter: StepEmitter { StepEmitter(context: context) }
+    private var checkpoints: JobCheckpoints { JobCheckpoints(context: context) }
     private var nextJobs: NextJobs { NextJobs(context: context) }
 
     /// Queues an unfinished step that the code has reached, or reconnects it to the job that a worker runs.
@@ -50,7 +51,9 @@ struct RemoteSteps {
         case .due, .postponed, .committing, .running:
             // Before format version 6, only the step's old claim shows the task of its checkpoint.
             let hasUnknownOrigin = progress.log.checkpoint != nil && progress.log.origin == nil
-            if hasUnknownOrigin, wasQueuedForOtherTask(step) { discardCheckpoint(of: step) }
+            if hasUnknownOrigin, wasQueuedForOtherTask(step) {
+                checkpoints.discard(of: step, because: .changedJob)
+            }
             steps.proceed(step.ticket)
         }
     }
@@ -91,20 +94,6 @@ struct RemoteSteps {
         return !keepsInput && origin.inputHash != inputHash(of: step)
     }
 
-    /// Deletes a step's checkpoint and its blobs with the next record.
-    private func discardCheckpoint(of step: StepExecution) {
-        guard shared.core.steps[step.ticket]?.log.checkpoint != nil else { return }
-        let path = recorder.path(of: step.node)
-        host.logger.warning(
-            "step \"\(path)\" of \(host.address) discards its checkpoint, because its task or input changed")
-        let entry = shared.core.discardCheckpoint(step.ticket, at: host.now)
-        if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
-        step.checkpoint = nil
-        emitter.discardCheckpointedValues(of: step)
-        let holder = JobRecord.blobHolder(steps.attempt(step.attempt, at: step.node).idempotencyKey)
-        host.addToCommit(host.blobs.release(heldBy: holder, publishing: false, host))
-    }
-
     /// Waits for the job of a leased attempt. If the lease was revoked while the run was not executing, as in
     /// a pause, the attempt ends as interrupted.
     private func reconnect(_ step: StepExecution) {
@@ -122,7 +111,7 @@ struct RemoteSteps {
         }
         guard !isOutdated(claim, of: step) else {
             release(claim, of: step, reason: .cancelled)
-            discardCheckpoint(of: step)
+            checkpoints.discard(of: step, because: .changedJob)
             abandonAttempt(
                 of: step, failureType: FailureRecord.interrupted,
                 reason: "the step's task or input changed during attempt \(attempt.number)")
@@ -226,8 +215,10 @@ struct RemoteSteps {
         guard var job = claim.record.job else { throw ActorError.leaseLost }
         if let previous = shared.core.steps[step.ticket]?.log.origin {
             let isSameWork = previous.task == origin?.task && previous.inputHash == origin?.inputHash
-            if !isSameWork { discardCheckpoint(of: step) }
+            if !isSameWork { checkpoints.discard(of: step, because: .changedJob) }
         }
+        let isReadable: Bool = try JobBlobs(context: context).mayReadCheckpoint(of: step)
+        if !isReadable { checkpoints.discard(of: step, because: .unreadableBlob) }
         let entry = shared.core.lease(
             step.ticket, to: worker, origin: origin, earlierInput: earlierInput, at: host.now)
         guard let entry else { throw ActorError.leaseLost }
@@ -267,7 +258,7 @@ struct RemoteSteps {
             "idempotencyKey": job.idempotencyKey,
             "step": job.attempt.step,
             "leaseMs": job.leaseMillis,
-            "checkpoint": try JobBlobs(context: context).usableCheckpoint(of: step)?.verbatim,
+            "checkpoint": step.checkpoint.map { Payload($0) }?.verbatim,
             "timeoutMs": job.hasTimeout ? job.timeoutMillis : nil,
             "traceparent": claim.jobState?.span?.trace?.traceparent,
             "stream": step.request.job?.progress?.settings.name,
@@ -291,22 +282,10 @@ struct RemoteSteps {
         job.valueCount += UInt64(values.count)
         job.leaseMillis = beat.leaseMillis ?? job.leaseMillis
         if job != claim.record.job { host.claims?.lease(claim, storing: job) }
-        let operations = applyCheckpoint(of: beat, to: step)
+        let operations: [TurnOperation] = beat.checkpoint.map { checkpoints.store($0.bytes, for: step) } ?? []
         host.record(operations)
         // If the actor had nothing to record, the change of the claim is still pending.
         host.claims?.recordChanges()
-    }
-
-    /// Replaces a leased step's checkpoint if the beat has one, and returns the operations to record.
-    private func applyCheckpoint(of beat: JobRequest.Beat, to step: StepExecution) -> [TurnOperation] {
-        guard let checkpoint = beat.checkpoint?.bytes else { return [] }
-        let entry = shared.core.checkpoint(step.ticket, json: checkpoint, at: host.now)
-        guard let entry else { return [] }
-        step.checkpoint = checkpoint
-        if let writer = step.streamWriter, host.formatVersion.supports(.checkpointedValues) {
-            host.streams.checkpoint(writer, host)
-        }
-        return [recorder.put(entry, at: step.node)]
     }
 
     /// Removes a job's claim, and passes the attempt's span to the step, which ends it with the outcome.

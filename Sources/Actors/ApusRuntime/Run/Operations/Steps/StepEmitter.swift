@@ -22,10 +22,6 @@ struct StepEmitter {
             return call.failAtEpochEnd()
         }
         steps.heartbeat(of: step, attempt: number)
-        // A deploy can move a step from a worker to the node, where it has no checkpoint.
-        if step.streamWriter == nil, shared.core.steps[step.ticket]?.log.checkpoint != nil {
-            discardCheckpointedValues(of: step)
-        }
         let writer =
             step.streamWriter
             ?? StreamRegistry.Writer(
@@ -38,15 +34,6 @@ struct StepEmitter {
             host.streams.throttle(host, resume: call.succeed)
         } catch {
             call.resume(.failure(Unretryable((error as? ActorError)?.message ?? "\(error)")))
-        }
-    }
-
-    /// Discards the values that earlier attempts have kept, because the step starts over (W116).
-    func discardCheckpointedValues(of step: StepExecution) {
-        do {
-            try host.streams.discardValues(ofStep: recorder.path(of: step.node).description, host)
-        } catch {
-            host.report(.readFailed)
         }
     }
 

@@ -154,7 +154,10 @@ struct StepRunner {
             input: request.input?.json, recorded: recorded, isPostponed: isPostponed,
             needsPermit: permits.areNeeded(for: request, isPostponed: isPostponed), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
-        if recorded != nil { compensations.addIfAttempted(step, recorded: recorded) }
+        if recorded != nil {
+            compensations.addIfAttempted(step, recorded: recorded)
+            step.checkpoint = shared.core.steps[ticket]?.log.checkpoint
+        }
         if let decision { perform(decision, of: step) }
     }
 
@@ -274,6 +277,8 @@ struct StepRunner {
 
     /// Starts an attempt, using `post` to run its body after the current job.
     private func beginAttempt(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
+        // A deploy can move a step from a worker to the node.
+        if step.checkpoint != nil { JobCheckpoints(context: context).discard(of: step, because: .localStep) }
         let number = shared.core.beginAttempt(step.ticket, at: host.now)
         step.attempt = number
         step.isRunning = true
