@@ -60,13 +60,10 @@ extension RunCore {
 
     /// Deletes a step's checkpoint. Returns the entry to store, or nil if the step has no checkpoint.
     package mutating func discardCheckpoint(_ ticket: Ticket, at time: Timestamp) -> HistoryEntry? {
-        guard let node = steps[ticket]?.node,
-            case .step(let state, let attempts, var log, let start)? = history.recordedOperation(at: node),
-            log.checkpoint.take() != nil
-        else { return nil }
+        guard let node = steps[ticket]?.node else { return nil }
+        guard let operation = history.recordedOperation(at: node)?.withoutCheckpoint else { return nil }
         steps[ticket]?.log.checkpoint = nil
-        return recordOperation(
-            .step(state, attempts: attempts, log: log, startedAt: start), at: node, time: time)
+        return recordOperation(operation, at: node, time: time)
     }
 
     private mutating func recordLease(
@@ -134,5 +131,16 @@ extension WorkflowCore {
     func lease(at node: Node) -> AttemptLease? {
         guard case .step(.leased(let lease, _), _, _, _)? = recordedOperation(at: node) else { return nil }
         return lease
+    }
+}
+
+extension HistoryOperation {
+    /// The step without its checkpoint, or nil if this is not a step that has one.
+    fileprivate var withoutCheckpoint: HistoryOperation? {
+        guard case .step(let state, let attempts, var log, let startedAt) = self, log.checkpoint != nil else {
+            return nil
+        }
+        log.checkpoint = nil
+        return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 }
