@@ -51,12 +51,12 @@ package final class FaultyDisk {
     private static let install: Void = {
         apus_disk_install()
         var calls = FileCalls.system
-        calls.open = { apus_file_open($0, $1, FileMode.file) }
+        calls.open = { apus_file_open($0, $1, mode_t(FileMode.file)) }
         calls.close = { apus_file_close($0) }
         calls.write = { Int(apus_file_write($0, $1, $2, Int64($3))) }
         calls.sync = { apus_file_sync($0, $1 ? 1 : 0) }
         calls.syncDirectory = { apus_file_sync_directory($0) }
-        calls.makeDirectory = { apus_file_make_directory($0, FileMode.directory) }
+        calls.makeDirectory = { apus_file_make_directory($0, mode_t(FileMode.directory)) }
         calls.rename = { apus_file_rename($0, $1) }
         calls.unlink = { apus_file_unlink($0) }
         FileCalls.current = calls
